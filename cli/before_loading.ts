@@ -1,10 +1,9 @@
 /**
- * Steps that run before the rest of the program is loaded. Loading takes about a second. In a container the program is
- * often process 1, and such a process gets only the signals that it listens for. So it must listen for SIGTERM before
- * it loads, or a SIGTERM in that second would be lost.
+ * What denamo does before it loads its program. Loading takes about a second. In a container denamo is often process 1,
+ * and process 1 gets only the signals that it listens for. Without an early listener, a SIGTERM could be lost.
  */
 
-/** Older versions do not import text files, such as those of the dashboard. */
+/** The oldest version of Deno that can run denamo. Older ones cannot import text files, which the dashboard needs. */
 const OLDEST = "2.8";
 
 /** Returns an error message if a version of Deno is too old for the program. Returns null otherwise. */
@@ -25,7 +24,7 @@ export function beginEarlyStop(): void {
   for (const signal of STOPS) Deno.addSignalListener(signal, stop);
 }
 
-/** Stop listening, because another listener has taken over. Resolves to whether a signal has arrived. */
+/** Stop listening for signals, because another listener has taken over. Resolves to true if a signal has arrived. */
 export async function endEarlyStop(): Promise<boolean> {
   if (!isListening) return false;
   isListening = false;

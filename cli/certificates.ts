@@ -10,7 +10,7 @@ export interface Signed {
 
 const ALGORITHM = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" } as const;
 const DAY_MS = 86_400_000;
-/** How long before its creation a certificate becomes valid. So machines whose clocks are behind accept it. */
+/** A certificate is valid from this long before its creation, so that machines whose clocks are behind accept it. */
 const EARLIER_MS = 3_600_000;
 const AUTHORITY_DAYS = 3_650;
 
@@ -31,6 +31,7 @@ export async function newAuthority(): Promise<Signed> {
 
 /** Create a certificate for the names and addresses of one machine. It is valid for servers and clients. */
 export async function signedBy(authority: Signed, hosts: readonly string[], days: number): Promise<Signed> {
+  const { serverAuth, clientAuth } = x509.ExtendedKeyUsage;
   const signer = new x509.X509Certificate(authority.certificate);
   const [encoded] = x509.PemConverter.decode(authority.key);
   const signingKey = await crypto.subtle.importKey("pkcs8", encoded!, ALGORITHM, false, ["sign"]);
@@ -43,13 +44,8 @@ export async function signedBy(authority: Signed, hosts: readonly string[], days
     publicKey: keys.publicKey,
     signingKey,
     extensions: [
-      new x509.SubjectAlternativeNameExtension(
-        hosts.map((host) => ({ type: isAddress(host) ? "ip" as const : "dns" as const, value: host })),
-      ),
-      new x509.ExtendedKeyUsageExtension([
-        x509.ExtendedKeyUsage.serverAuth,
-        x509.ExtendedKeyUsage.clientAuth,
-      ]),
+      new x509.SubjectAlternativeNameExtension(hosts.map((host) => ({ type: typeOf(host), value: host }))),
+      new x509.ExtendedKeyUsageExtension([serverAuth, clientAuth]),
     ],
   });
   return { certificate: certificate.toString("pem"), key: await pemOf(keys.privateKey) };
@@ -60,8 +56,8 @@ function validFor(days: number) {
   return { notBefore: new Date(now - EARLIER_MS), notAfter: new Date(now + days * DAY_MS) };
 }
 
-function isAddress(host: string): boolean {
-  return host.includes(":") || /^[\d.]+$/.test(host);
+function typeOf(host: string): "ip" | "dns" {
+  return host.includes(":") || /^[\d.]+$/.test(host) ? "ip" : "dns";
 }
 
 async function pemOf(key: CryptoKey): Promise<string> {

@@ -1,5 +1,3 @@
-/** The types and helper functions that all commands of the CLI share. */
-
 import type { Environment } from "../actors/runtime/environment.ts";
 import type { Node, NodeOptions } from "../net/node.ts";
 import { defaulted, type Flags, toggled, type Values } from "./flags.ts";
@@ -26,7 +24,7 @@ export type RunningNode = Pick<Node, "endpoint" | "terminated" | "stop" | "renew
 
 export interface Context {
   readonly terminal: Terminal;
-  /** Connect to a node at one of these addresses (`host:port`), or to a member in this zone if one can serve. */
+  /** Connect to a node at one of these addresses (`host:port`). If `zone` is given, prefer a member in this zone. */
   connect(addresses: string | string[], zone?: string): Promise<NodeClient>;
   startNode(options: NodeOptions): Promise<RunningNode>;
   /** The disk, the clock and other parts of this machine, for commands that work on the files of a stopped node. */
@@ -36,7 +34,6 @@ export interface Context {
 export interface Command<F extends Flags = Flags> {
   /** The name that the user types: one or two words. */
   readonly name: string;
-  /** One line that describes the command in the list of commands. */
   readonly summary: string;
   readonly details?: string;
   /** Example command lines, without the leading `denamo`. */
@@ -93,7 +90,7 @@ export function answer(context: Context, value: unknown): void {
   context.terminal.out(JSON.stringify(value) + "\n");
 }
 
-/** Properties that may be undefined become optional. */
+/** Like `T`, but properties that may be undefined are optional. */
 type Given<T> =
   & { [K in keyof T as undefined extends T[K] ? never : K]: T[K] }
   & { [K in keyof T as undefined extends T[K] ? K : never]?: Exclude<T[K], undefined> };

@@ -1,7 +1,4 @@
-/**
- * All commands of the program. `denamo help` loads all of these modules, and must be fast. So a command imports a large
- * module, such as that of a node, only when it runs: with `await import(…)`.
- */
+/** All commands. `denamo help` loads them and must be fast, so a command imports large modules only when it runs. */
 
 import { type Command, command, CommandError, EXIT } from "./command.ts";
 import { backup } from "./commands/backup.ts";
@@ -50,42 +47,9 @@ const completions = command({
 
 /** All commands, in the order in which help lists them. */
 export const COMMANDS: readonly Command[] = [
-  server,
-  joinCluster,
-  leave,
-  replace,
-  forceRemove,
-  cancel,
-  restoreVotes,
-  put,
-  get,
-  del,
-  ping,
-  health,
-  watch,
-  clusterState,
-  status,
-  ring,
-  explain,
-  secretNew,
-  certificateNew,
-  userAdd,
-  userPassword,
-  userRemove,
-  userList,
-  storageVerify,
-  storageStats,
-  storageCompact,
-  storageDump,
-  background,
-  backup,
-  restore,
-  exportKeys,
-  importKeys,
-  bench,
-  cluster,
-  demo,
-  completions,
-  help,
-  version,
+  ...[server, joinCluster, leave, replace, forceRemove, cancel, restoreVotes],
+  ...[put, get, del, ping, health, watch, clusterState, status, ring, explain],
+  ...[secretNew, certificateNew, userAdd, userPassword, userRemove, userList],
+  ...[storageVerify, storageStats, storageCompact, storageDump, background],
+  ...[backup, restore, exportKeys, importKeys, bench, cluster, demo, completions, help, version],
 ];

@@ -1,15 +1,13 @@
 /**
  * `deno task compile` makes `dist/denamo`, one executable file for this machine. `deno task compile:all` makes a file
- * for each platform, and their checksums.
- *
- * `deno compile` appends the program to a runtime (denort), which it downloads. If there is no network, `DENORT_BIN`
- * names the runtime, or for `compile:all` the directory with the runtimes of all platforms.
+ * for each platform, and their checksums. `deno compile` appends the program to a runtime (denort), which it downloads.
+ * Without a network, set `DENORT_BIN` to the path of the runtime; for `compile:all`, to a directory with all runtimes.
  */
 
 import { createHash } from "node:crypto";
 import { readFileSync, statSync } from "node:fs";
 import { COMMIT_FILE, commitOf } from "./commands/version.ts";
-import { PERMISSIONS } from "./local_node.ts";
+import { PERMISSIONS, V8_FLAGS } from "./local_node.ts";
 
 /** The platforms for which `deno compile` can make a program, and the name of each file. */
 export const TARGETS: Readonly<Record<string, string>> = {
@@ -23,14 +21,14 @@ export const TARGETS: Readonly<Record<string, string>> = {
 
 const ROOT = new URL("../", import.meta.url);
 
-/** If Deno cannot download a runtime, its error message names this file. */
+/** Matches the URL of a runtime. If Deno cannot download the runtime, its error message contains this URL. */
 const DOWNLOAD = /https?:\S+\/denort-\S+\.zip/;
 
 export interface CompileOptions {
   readonly all?: boolean;
   readonly denort?: string | undefined;
   readonly directory: string;
-  /** The program that is called as `deno compile`. Only tests replace it. */
+  /** The path of the program `deno`. Only tests set it. */
   readonly deno?: string;
   readonly say: (text: string) => void;
 }
@@ -67,9 +65,9 @@ export async function compile(options: CompileOptions): Promise<number> {
   return made === outputs.length ? 0 : 1;
 }
 
-/** Compile denamo for one platform. Returns an error message, or null. */
+/** Compile denamo for one platform. Returns an error message; null if there was no error. */
 async function compileOne(target: string, runtime: string, output: string, deno: string = Deno.execPath()) {
-  const options = ["--quiet", "--no-check", "--exclude-unused-npm", "--include", COMMIT_FILE];
+  const options = ["--quiet", "--no-check", V8_FLAGS, "--exclude-unused-npm", "--include", COMMIT_FILE];
   const { success, stderr } = await new Deno.Command(deno, {
     args: ["compile", ...options, ...PERMISSIONS, "--target", target, "--output", output, "cli/main.ts"],
     cwd: ROOT,
@@ -91,7 +89,7 @@ function advice(all: boolean): string {
       "Unpack it, and name the file: DENORT_BIN=/path/to/denort deno task compile\n";
 }
 
-/** The runtime for a platform in the directory that `DENORT_BIN` names. */
+/** Returns the path of the runtime for a platform. `directory` contains the runtimes of all platforms. */
 function runtimeIn(directory: string, target: string): string {
   return `${directory}/denort-${target}/${target.includes("windows") ? "denort.exe" : "denort"}`;
 }
@@ -105,12 +103,7 @@ function sha256(path: string): string {
 }
 
 if (import.meta.main) {
-  const encoder = new TextEncoder();
-  const code = await compile({
-    all: Deno.args.includes("--all"),
-    denort: Deno.env.get("DENORT_BIN"),
-    directory: "dist",
-    say: (text) => void Deno.stderr.writeSync(encoder.encode(text)),
-  });
-  Deno.exit(code);
+  const say = (text: string) => void Deno.stderr.writeSync(new TextEncoder().encode(text));
+  const [all, denort] = [Deno.args.includes("--all"), Deno.env.get("DENORT_BIN")];
+  Deno.exit(await compile({ all, denort, directory: "dist", say }));
 }

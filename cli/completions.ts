@@ -1,7 +1,4 @@
-/**
- * Writes the scripts with which a shell completes commands and flags when the user presses Tab. They contain all
- * commands and flags, because starting denamo takes longer than a user wants to wait.
- */
+/** Writes scripts that complete commands and flags in a shell. They never start denamo: that would take too long. */
 
 import type { Command } from "./command.ts";
 
@@ -17,17 +14,11 @@ interface Argument {
   /** The spellings of a flag, such as `-p` and `--port`. Empty for a word. */
   readonly spellings: readonly string[];
   readonly help: string;
-  /** The name of the value in help, such as `PORT`. Empty for a flag without a value. */
   readonly placeholder: string;
   readonly values: Values;
 }
 
-interface Entry {
-  readonly name: string;
-  readonly summary: string;
-  readonly flags: readonly Argument[];
-  readonly words: readonly Argument[];
-}
+type Entry = ReturnType<typeof entryOf>;
 
 /** A word that the user can type next, with its description. */
 type Choice = readonly [word: string, help: string];
@@ -52,16 +43,12 @@ function groupsOf(commands: readonly Command[]): Map<string, Choice[]> {
   return groups;
 }
 
-function entryOf({ name, summary, flags, words = [] }: Command, commands: readonly Command[]): Entry {
-  const argument = (spellings: readonly string[], help: string, placeholder: string): Argument => ({
-    spellings,
-    help,
-    placeholder,
-    values: valuesOf(placeholder, commands),
-  });
+function entryOf({ name, flags, words = [] }: Command, commands: readonly Command[]) {
+  const argument = (spellings: readonly string[], help: string, placeholder: string): Argument => (
+    { spellings, help, placeholder, values: valuesOf(placeholder, commands) }
+  );
   return {
     name,
-    summary,
     flags: [
       ...Object.entries(flags).map(([flag, { short, help, kind }]) =>
         argument([...(short === undefined ? [] : [`-${short}`]), `--${flag}`], help, kind.placeholder)
@@ -72,7 +59,7 @@ function entryOf({ name, summary, flags, words = [] }: Command, commands: readon
   };
 }
 
-/** In a placeholder such as `always|never|MS`, only the words in lower case are values. */
+/** Returns the values that a placeholder allows. In `always|never|MS`, only the words in lower case are values. */
 function valuesOf(placeholder: string, commands: readonly Command[]): Values {
   if (placeholder === "COMMAND") return [...new Set(commands.map(({ name }) => name.split(" ")[0]!))];
   if (PATHS.has(placeholder)) return "path";
@@ -153,27 +140,23 @@ function zsh(entries: readonly Entry[], groups: ReadonlyMap<string, readonly Cho
       return quoted(`(${spellings.join(" ")})${spelling}${end}${rest}`);
     }).join(" ");
   };
-  const beginnings = [...groups].map(([group, choices]) =>
-    [
-      `    ${quoted(group)})`,
-      `      choices=(${
-        choices.map(([word, help]) => `\n        ${quoted(`${word}:${help}`)}`).join("")
-      }\n      )`,
-      `      _describe command choices`,
-      `      return ;;`,
-    ].join("\n")
-  );
+  const beginnings = [...groups].map(([group, choices]) => {
+    const described = choices.map(([word, help]) => `        ${quoted(`${word}:${help}`)}\n`).join("");
+    return `    ${quoted(group)})
+      choices=(
+${described}      )
+      _describe command choices
+      return ;;`;
+  });
   const commands = entries.map(({ name, flags, words }) => {
     const length = name.split(" ").length;
     const specifications = [
       ...flags.map(specification),
       ...words.map((word, index) => quoted(`${index + 1}${value(word)}`)),
     ];
-    return [
-      `    ${quoted(`${name} `)}*)`,
-      `      shift ${length} words; (( CURRENT -= ${length} ))`,
-      `      _arguments -s ${specifications.join(" \\\n        ")} ;;`,
-    ].join("\n");
+    return `    ${quoted(`${name} `)}*)
+      shift ${length} words; (( CURRENT -= ${length} ))
+      _arguments -s ${specifications.join(" \\\n        ")} ;;`;
   });
   return `#compdef denamo
 # Completes denamo in zsh. To use it, add this line to ~/.zshrc, below compinit: source <(denamo completions zsh)

@@ -4,7 +4,7 @@
  * Each row describes one field: its path in the file, the values that it accepts, its default and a line of help.
  * The flag, the variable and the row in the manual are derived from it. For example, `quorum.n` is also
  * `--quorum-n` and `DENAMO_QUORUM_N`. Flags take precedence over variables, variables over the file, and the file
- * over the defaults. The configuration files of RLDB are accepted, too.
+ * over the defaults. The configuration files of RLDB, a Rust project, are accepted, too.
  */
 
 import { CONFLICT_POLICIES } from "../actors/objects/conflicts.ts";
@@ -122,11 +122,6 @@ const RLDB_ONLY = new Map<string, kind.Kind<unknown>>([
   ["partitioning_scheme", kind.choice("consistent_hashing")],
 ]);
 
-export interface Reading {
-  readonly values: PartialConfig;
-  readonly problems: readonly string[];
-}
-
 const PATHS = Object.keys(FIELDS) as FieldPath[];
 const GROUPS = new Set(PATHS.filter((path) => path.includes(".")).map((path) => path.split(".")[0]!));
 /** The known names of fields and groups. If a name is unknown, the error message suggests one of these. */
@@ -142,7 +137,7 @@ export function variableName(path: FieldPath): string {
   return `DENAMO_${path.replace(".", "_").toUpperCase()}`;
 }
 
-/** The flags of `denamo server`. They have no defaults: a variable or the file may have the field. */
+/** The flags of `denamo server`. They have no defaults, because a field may be set by a variable or the file. */
 export function configFlags(): Flags {
   const absent = { value: undefined };
   return Object.fromEntries(PATHS.map((path) => [flagName(path), { ...FIELDS[path], absent }]));
@@ -165,10 +160,10 @@ export function asTyped(values: Readonly<Record<string, unknown>>): string {
     .join("");
 }
 
-/** The cluster's secret itself, not the name of a file. */
+/** This variable contains the cluster's secret itself. `DENAMO_SECRET_PATH` names a file with the secret. */
 export const SECRET_VARIABLE = "DENAMO_SECRET";
 
-/** A user's credentials. Instead, `DENAMO_USER_PATH` can name a file that contains them. */
+/** This variable contains a user's credentials. `DENAMO_USER_PATH` names a file with the credentials. */
 export const USER_VARIABLE = "DENAMO_USER";
 
 export const PATH_VARIABLE = "DENAMO_CONFIG_PATH";
@@ -176,10 +171,7 @@ export const PATH_VARIABLE = "DENAMO_CONFIG_PATH";
 const NO_FIELDS = [PATH_VARIABLE, SECRET_VARIABLE, USER_VARIABLE, `${USER_VARIABLE}_PATH`];
 const VARIABLES = [...PATHS.map(variableName), ...NO_FIELDS];
 
-/**
- * Matches variables that are not part of the configuration, although their names begin with `DENAMO_`. Kubernetes and
- * Docker set them for a service or a linked container whose name is `denamo` or begins with `denamo-`.
- */
+/** Matches variables that are no settings: Kubernetes and Docker set them for services like `denamo` and `denamo-x`. */
 const LINK_NAME =
   /^DENAMO(_\w+)?_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?|ENV_\w+)$/;
 const LINK_VALUE = /^(tcp|udp|sctp):\/\/|^\/[^/]+\/[^/]+$/;
@@ -195,10 +187,8 @@ export function bareText(text: string): string {
   return /^(["']).*\1$/s.test(trimmed) && trimmed.length > 1 ? trimmed.slice(1, -1).trim() : trimmed;
 }
 
-/** `ignored` reports variables that have the name of a field, but were set by Kubernetes or Docker. */
-export function readVariables(
-  variables: Readonly<Record<string, string>>,
-): Reading & { readonly ignored: readonly string[] } {
+/** Read the fields from the variables. `ignored` has a warning for each variable that Kubernetes or Docker set. */
+export function readVariables(variables: Readonly<Record<string, string>>) {
   const values: Record<string, unknown> = {};
   const problems: string[] = [];
   const ignored: string[] = [];
@@ -220,13 +210,13 @@ export function readVariables(
   return { values: values as PartialConfig, problems, ignored };
 }
 
-export function readFile(source: string): Reading {
+export function readFile(source: string): { values: PartialConfig; problems: readonly string[] } {
   let file: unknown;
   try {
     file = JSON.parse(source);
   } catch (error) {
-    const [hidden] = INVISIBLE.exec(source) ?? [];
-    const hint = hidden === undefined ? "" : `; it contains ${nameOf(hidden)}, an invisible character`;
+    const hidden = INVISIBLE.exec(source)?.[0].codePointAt(0)?.toString(16).toUpperCase().padStart(4, "0");
+    const hint = hidden === undefined ? "" : `; it contains U+${hidden}, an invisible character`;
     return { values: {}, problems: [`not JSON: ${(error as Error).message}${hint}`] };
   }
   if (!isRecord(file)) return { values: {}, problems: [`expected an object, not ${shown(file)}`] };
@@ -251,14 +241,8 @@ export function readFile(source: string): Reading {
 /** An invisible character that JSON does not allow between values. */
 const INVISIBLE = /(?![ \t\r\n])[\p{C}\p{Z}]/u;
 
-function nameOf(character: string): string {
-  return `U+${character.codePointAt(0)!.toString(16).toUpperCase().padStart(4, "0")}`;
-}
-
-/** Merge the values. Earlier sources take precedence. Also checks the rules that concern several fields. */
-export function resolve(
-  ...sources: readonly PartialConfig[]
-): { readonly config: Config; readonly problems: readonly string[] } {
+/** Merge the values of all sources; earlier sources take precedence. Also checks rules that concern several fields. */
+export function resolve(...sources: readonly PartialConfig[]) {
   const merged: Record<string, unknown> = {};
   for (const path of PATHS) {
     const source = sources.find((source) => source[path] !== undefined);
@@ -279,7 +263,7 @@ export function resolve(
   return { config, problems };
 }
 
-/** By default the directory is named after the port, so that two nodes on one machine do not share it. */
+/** Returns the node's data directory. By default it is named after the port, so each node on a machine has its own. */
 export function dataDirectory(config: Config): string {
   return config["storage.path"] ?? `./denamo-data/${config.port}`;
 }

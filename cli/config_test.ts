@@ -14,7 +14,7 @@ import { checkMember, type Member } from "../actors/ring_manager/ring.ts";
 import { VERSION } from "../net/node.ts";
 import * as config from "./config.ts";
 import { parseFlags } from "./flags.ts";
-import { PERMISSIONS } from "./local_node.ts";
+import { PERMISSIONS, V8_FLAGS } from "./local_node.ts";
 import { textOf } from "./terminal.ts";
 
 const KEY_FILES = ["secret.path", "http.certificate", "http.key", "http.authority"];
@@ -306,6 +306,7 @@ Deno.test("permissions: the tasks in deno.json grant exactly the permissions tha
     );
     assertEquals(granted, [...PERMISSIONS]);
   }
+  assert(denoJson.tasks.denamo.command.split(" ").includes(V8_FLAGS), "a node runs without its V8 flags");
 });
 
 Deno.test("version: net/node.ts and deno.json contain the same version", () =>

@@ -6,9 +6,9 @@
  *     {"key":"cart:7","type":"hash","item":"book","values":[{"value":"2"}]}
  *
  * A key, item or value that is not UTF-8 is in `key_base64`, `item_base64` or `value_base64`. `expiresMs` is the time
- * at which a value expires, in milliseconds since 1970. Each item of a key has a line of its own, with the type of the
- * item. The values are in the order in which they were written, so that the youngest one is still the youngest after an
- * import.
+ * at which a value expires, in milliseconds since 1970. A key can have items, which are named values: each item has a
+ * line of its own, with its type. The values are in the order in which they were written, so that the youngest one is
+ * still the youngest after an import.
  */
 
 import { LIMITS } from "../actors/runtime/limits.ts";
@@ -58,11 +58,9 @@ const LINE = exact({
 /** Reads a line that {@link lineOf} has made. Throws an error that says what is wrong with the line. */
 export function readLine(line: string) {
   const fields = shape(LINE, JSON.parse(line));
-  const values = fields.values.map((one) => ({
-    value: bytesOf("value", one),
-    expiresMs: one.expiresMs ?? null,
-    contentType: one.contentType ?? null,
-  }));
+  const values = fields.values.map(({ expiresMs = null, contentType = null, ...one }) => (
+    { value: bytesOf("value", one), expiresMs, contentType }
+  ));
   const { type } = fields;
   const item = type && { type, name: bytesOf("item", fields) };
   return { key: bytesOf("key", fields), ...(item && { item }), values };

@@ -1,4 +1,4 @@
-/** Parses command lines, and describes their flags. Each command has a table of its flags; others are refused. */
+/** Parses command lines, and describes their flags. Each command has a table of its flags. Other flags are refused. */
 
 import { didYouMean } from "../net/client/suggest.ts";
 import { boolean, type Kind } from "./kinds.ts";
@@ -64,7 +64,7 @@ export function isHelp(word: string): boolean {
   return word === "--help" || word === "-h";
 }
 
-/** Whether a line asks for help. In `put -k a -v --help` it does not: that is an error, and nothing is written. */
+/** Whether a command line asks for help. After a flag that needs a value, `--help` does not count: it is the value. */
 export function asksForHelp(line: readonly string[], flags: Flags): boolean {
   const spellings = Object.entries(flags)
     .filter(([, flag]) => !takesNoValue(flag))
@@ -75,10 +75,7 @@ export function asksForHelp(line: readonly string[], flags: Flags): boolean {
 }
 
 /** Find the text of each flag, and the words that belong to no flag. Returns an error message if the line is wrong. */
-function readLine(
-  line: readonly string[],
-  flags: Flags,
-): { readonly given: ReadonlyMap<string, string>; readonly words: readonly string[] } | string {
+function readLine(line: readonly string[], flags: Flags) {
   const bySpelling = new Map<string, string>();
   for (const [name, { short }] of Object.entries(flags)) {
     bySpelling.set(`--${name}`, name);
@@ -139,9 +136,6 @@ export function describeFlags(flags: Flags): string {
     return [`  ${short}--${name}${value}`, help] as const;
   });
   const width = Math.min(34, Math.max(0, ...rows.map(([left]) => left.length)));
-  return rows
-    .map(([left, help]) =>
-      left.length > width ? `${left}\n${" ".repeat(width)}  ${help}` : `${left.padEnd(width)}  ${help}`
-    )
-    .join("\n");
+  const padded = (left: string) => left.length > width ? `${left}\n${" ".repeat(width)}` : left.padEnd(width);
+  return rows.map(([left, help]) => `${padded(left)}  ${help}`).join("\n");
 }

@@ -1,9 +1,6 @@
-/** Runs a task for each item of a list, several at a time. */
-
 /**
- * Run `task` for every item, at most `most` at the same time. The results come in the order of the items. If a task
- * fails, no more tasks are started. Its error is thrown after the results of all earlier items, when no task runs any
- * more, so that the caller can undo what the tasks have done.
+ * Run `task` for every item, at most `most` at a time. The results come in the order of the items. If a task fails, its
+ * error is thrown in place of its result, after all running tasks have ended.
  */
 export async function* inOrder<T, R>(
   items: Iterable<T> | AsyncIterable<T>,

@@ -1,7 +1,7 @@
 import { assertEquals, assertRejects } from "../actors/runtime/testing/assert.ts";
 import { inOrder } from "./in_order.ts";
 
-Deno.test("inOrder: the results keep the order of the items, and only so many tasks run at the same time", async () => {
+Deno.test("inOrder: the results keep the order of the items, and no more tasks than allowed run at the same time", async () => {
   let running = 0;
   let most = 0;
   const task = async (n: number) => {
@@ -15,7 +15,7 @@ Deno.test("inOrder: the results keep the order of the items, and only so many ta
   assertEquals(most, 3);
 });
 
-Deno.test("inOrder: after an error, all earlier results have arrived, and no task is started", async () => {
+Deno.test("inOrder: if a task fails, the results of all earlier items are returned, and no further task is started", async () => {
   const started: number[] = [];
   const results: number[] = [];
   const task = (n: number) => {
@@ -32,7 +32,7 @@ Deno.test("inOrder: after an error, all earlier results have arrived, and no tas
   assertEquals([results, started], [[0, 1, 2], [0, 1, 2, 3, 4]]);
 });
 
-Deno.test("inOrder: an error comes when no task runs any more", async () => {
+Deno.test("inOrder: an error is thrown only when all running tasks have ended", async () => {
   const { promise, resolve } = Promise.withResolvers<void>();
   let isOver = false;
   const task = (n: number) =>

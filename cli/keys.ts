@@ -1,7 +1,4 @@
-/**
- * Reads the secrets and certificates that a command needs. They are in files or environment variables and never in
- * arguments, because every user of the machine can read the arguments of a process.
- */
+/** Reads secrets and certificates from files or variables. In flags, every user of the machine could see them. */
 
 import { LIMITS } from "../actors/runtime/limits.ts";
 import type { Log } from "../actors/runtime/environment.ts";
@@ -24,18 +21,15 @@ const string = text(65_536, 1);
 export type NodeKeys = Pick<NodeOptions, "secrets" | "http">;
 
 /**
- * Read the cluster's secrets from `DENAMO_SECRET`, or from the file `path`. There are two while a cluster changes from
- * one to the other; this process connects with the first.
- *
- * @throws {Error} if the file cannot be read, or if other users can read it
+ * Read the cluster's secrets from `DENAMO_SECRET`, or from the file `path`. There are two secrets while the cluster
+ * changes from one to the other. This process uses the first one when it connects to a node.
  */
 export function secretsFrom(terminal: Terminal, path: string | undefined): string[] {
   const given = bareText(terminal.variables()[SECRET_VARIABLE] ?? "");
   if (given === "" && (path === undefined || path === "")) return [];
   if (given === "" && SECRET.test(path!) && !terminal.hasFile(path!)) {
-    throw new Error(
-      "secret.path: expected the name of a file; this looks like the secret itself, so it is not shown",
-    );
+    const why = "this looks like the secret itself, so it is not shown";
+    throw new Error(`secret.path: expected the name of a file; ${why}`);
   }
   const secrets = (given || terminal.readSecret(path!)).split(/\s+/).filter((secret) => secret !== "");
   if (secrets.length === 0 || secrets.some((secret) => secret.length < LIMITS.secretChars)) {
@@ -45,7 +39,7 @@ export function secretsFrom(terminal: Terminal, path: string | undefined): strin
   return secrets;
 }
 
-/** The credentials of a user if these are given, and otherwise the secrets of the cluster. */
+/** Returns the credentials of a user or, if no variable gives any, the secrets of the cluster. */
 export function connectOptionsFrom(terminal: Terminal, addresses: string | string[]): ConnectOptions {
   const variable = (name: string) => bareText(terminal.variables()[name] ?? "");
   const [user, path] = [variable(USER_VARIABLE), variable(`${USER_VARIABLE}_PATH`)];
@@ -70,10 +64,8 @@ function readUser(content: string, source: string): ConnectOptions {
 /** @throws {Error} if a file cannot be read, or if it contains a secret that other users can read */
 export function nodeKeysFrom(terminal: Terminal, config: Config): NodeKeys {
   const secrets = secretsFrom(terminal, config["secret.path"]);
-  const port = config["http.port"];
+  const { "http.port": port, "http.certificate": certificate, "http.key": key } = config;
   if (port === undefined) return { secrets };
-  const certificate = config["http.certificate"];
-  const key = config["http.key"];
   const authority = config["http.authority"];
   const http = given({
     port,
@@ -85,7 +77,7 @@ export function nodeKeysFrom(terminal: Terminal, config: Config): NodeKeys {
   return { secrets, http };
 }
 
-/** Pass changes of the files to the running node. A file may be half written, so only two equal readings count. */
+/** Pass changed secrets and certificates to the running node. A file may be half written, so it is read twice. */
 export function followKeys(
   node: RunningNode,
   first: NodeKeys,

@@ -29,7 +29,7 @@ export function text(placeholder = "TEXT"): Kind<string> {
   return textThat("text", placeholder, () => true);
 }
 
-/** Text that is stored in the ring: short, and without control characters, so that it fits in a line of a log. */
+/** The name of a cluster or a zone: a short text without control characters, so that it fits in a line of a log. */
 export function label(placeholder = "NAME"): Kind<string> {
   const expected = `text of 1 to ${LIMITS.nameBytes} bytes without control characters`;
   return textThat(expected, placeholder, (text) => {
@@ -43,11 +43,9 @@ export function name(placeholder = "NAME"): Kind<string> {
 }
 
 /** A directory. A leading `~` is refused: only shells replace it, so denamo would create a directory named `~`. */
-export const directory: Kind<string> = textThat(
-  "a path that does not begin with ~",
-  "DIR",
-  (text) => text !== "" && !/^~(\/|$)/.test(text),
-);
+export const directory = textThat("a path that does not begin with ~", "DIR", (text) => {
+  return text !== "" && !/^~(\/|$)/.test(text);
+});
 
 function numberThat(expected: string, placeholder: string, isValid: (value: number) => boolean) {
   const fromJson = (value: unknown) => typeof value === "number" && isValid(value) ? value : undefined;
@@ -62,7 +60,7 @@ export function integer(least: number, most: number, placeholder = "NUMBER"): Ki
   return { ...kind, fromText: (text) => /^-?\d{1,15}$/.test(text) ? kind.fromText(text) : undefined };
 }
 
-/** A TCP port. Port 0 ("any free port") is not allowed: it makes sense only for a node that listens. */
+/** A TCP port. Port 0, which stands for any free port, is not allowed. */
 export const port: Kind<number> = integer(1, 65535, "PORT");
 
 export function number(least: number, most: number): Kind<number> {
@@ -71,11 +69,7 @@ export function number(least: number, most: number): Kind<number> {
 }
 
 /** A URL that begins with `http://`. Other protocols, such as HTTPS, are refused. */
-export const http: Kind<string> = textThat(
-  "http://HOST:PORT/PATH",
-  "URL",
-  (text) => URL.parse(text)?.protocol === "http:",
-);
+export const http = textThat("http://HOST:PORT/PATH", "URL", (text) => URL.parse(text)?.protocol === "http:");
 
 export const boolean: Kind<boolean> = {
   expected: "true or false",
@@ -150,7 +144,7 @@ export function list<T>(item: Kind<T>): Kind<readonly T[]> {
   };
 }
 
-/** When a write is synced: before it is acknowledged (`always`), or at most this many milliseconds after it. */
+/** When a write is synced: before its acknowledgement (`always`), a number of milliseconds after it, or `never`. */
 export const sync: Kind<"always" | "never" | number> = {
   expected: '"always", "never", or milliseconds from 1 to 60000',
   placeholder: "always|never|MS",

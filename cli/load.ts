@@ -1,7 +1,6 @@
 /**
- * Clients that write and read without pause, and check later that each acknowledged write is still there. Each write
- * has a key of its own, so a key has only one right value. A failed write may have happened, so its key is not
- * checked.
+ * Clients that write and read without pause, and check later that each acknowledged write is still there. Each key
+ * is written only once, so its right value is known. Failed writes are not checked, because some may have succeeded.
  */
 
 import type { Context } from "./command.ts";
@@ -9,7 +8,7 @@ import type { NodeClient } from "./node_client.ts";
 
 export type Tally = ReturnType<Load["take"]>;
 
-/** The counters at the start of a period. `failures` has the time of each failure. */
+/** The counters before the first request. `failures` has the time of each failure. */
 const NONE = () => ({ puts: 0, gets: 0, slowestMs: 0, failures: [] as number[] });
 
 export class Load {
@@ -29,7 +28,7 @@ export class Load {
   take() {
     const now = performance.now();
     const { failures, ...counts } = this.#counts;
-    const failingMs = failures.length === 0 ? 0 : failures.at(-1)! - failures[0]!; // from the first to the last
+    const failingMs = failures.length === 0 ? 0 : failures.at(-1)! - failures[0]!; // from the first failure to the last
     const tally = { ...counts, failed: failures.length, failingMs, ms: now - this.#since };
     this.#counts = NONE();
     this.#since = now;

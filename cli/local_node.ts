@@ -1,13 +1,14 @@
-/** Starts nodes as separate processes on this machine, for the commands `cluster` and `demo`. */
-
 import type { Context } from "./command.ts";
 import type { Paint } from "./paint.ts";
 
-/** The permissions that denamo needs. `cluster` and `demo` start nodes with `run`; a node gives this permission up. */
+/** The permissions that denamo needs from Deno. Only the commands `cluster` and `demo` need `run`, to start nodes. */
 export const PERMISSIONS: readonly string[] =
   "--no-prompt --allow-net --allow-read --allow-write --allow-env --allow-run".split(" ");
 
-/** How long to wait until a new node serves, and then until all nodes see each other. A busy machine needs long. */
+/** Makes the part of V8's heap for new objects larger. This saves CPU time for writes, and costs memory. */
+export const V8_FLAGS = "--v8-flags=--min-semi-space-size=64,--max-semi-space-size=64";
+
+/** Time limit for a new node to serve requests, and then for all nodes to see each other. */
 const PATIENCE_MS = 60_000;
 
 export interface LocalNodeOptions {
@@ -27,23 +28,25 @@ export class LocalNode {
   /** Resolves to the exit code when the process has ended. */
   readonly ended: Promise<number>;
   readonly #process: Deno.ChildProcess;
-  readonly #output: Promise<unknown>;
   #running = true;
   #isServing = false;
 
   /** Start the process. Call {@link LocalNode.ready} to wait until the node serves requests. */
   constructor(options: LocalNodeOptions) {
-    const { program, leading } = self(options.runtimeFlags ?? []);
     this.name = options.name;
     this.address = `127.0.0.1:${options.port}`;
     const where = ["--port", `${options.port}`, "--storage-path", options.directory, "--storage-reserve=0"];
-    this.#process = new Deno.Command(program, {
+    // A compiled program starts itself. Otherwise Deno runs the source.
+    const main = new URL("./main.ts", import.meta.url).href;
+    const run = ["run", "--quiet", V8_FLAGS, ...options.runtimeFlags ?? [], ...PERMISSIONS, main];
+    const leading = Deno.build.standalone ? [] : run;
+    this.#process = new Deno.Command(Deno.execPath(), {
       args: [...leading, "server", "--stop-with-input", ...where, ...options.flags ?? []],
       stdin: "piped",
       stdout: "piped",
       stderr: "piped",
     }).spawn();
-    this.#output = Promise.all([
+    const output = Promise.all([
       eachLine(this.#process.stdout, (line) => {
         this.#isServing ||= line.startsWith("denamo: serving on ");
         options.onLine(line);
@@ -52,13 +55,13 @@ export class LocalNode {
     ]);
     this.ended = this.#process.status.then(async ({ code }) => {
       this.#running = false;
-      await this.#output;
+      await output;
       await this.#process.stdin.close().catch(() => {}); // the pipe may be broken already
       return code;
     });
   }
 
-  /** Resolves when the node says that it serves. A connection would not prove it: the port may belong to another. */
+  /** Resolves when the node prints that it serves. An open port proves nothing: another program may listen there. */
   async ready(): Promise<void> {
     const deadline = performance.now() + PATIENCE_MS;
     while (!this.#isServing) {
@@ -84,7 +87,7 @@ export class LocalNode {
   }
 }
 
-/** Start the node `n1`, `n2` and so on of a local cluster, which joins `n1`. `print` gets each line of its log. */
+/** Start a node of a local cluster: `n1`, `n2` and so on. All join `n1`. `print` gets each line of the node's log. */
 export function startNumbered(
   index: number,
   ports: readonly number[],
@@ -99,19 +102,11 @@ export function startNumbered(
   return new LocalNode({ name, port: ports[index]!, directory: `${directory}/${name}`, flags: all, onLine });
 }
 
-/** The program that starts another denamo process, and its first arguments: the compiled binary, or Deno. */
-function self(runtimeFlags: readonly string[]): { program: string; leading: string[] } {
-  const program = Deno.execPath();
-  if (Deno.build.standalone) return { program, leading: [] };
-  const main = new URL("./main.ts", import.meta.url);
-  return { program, leading: ["run", "--quiet", ...runtimeFlags, ...PERMISSIONS, main.href] };
-}
-
-/** The command with which the user runs denamo in the same way as this process. Only tests pass arguments. */
+/** Returns the command with which the user starts denamo, such as `deno task denamo`. Only tests pass arguments. */
 export function invocation(
   npmCommand: string | undefined = Deno.env.get("npm_command"),
   program: string = Deno.execPath(),
-  isInstalled: boolean = Deno.build.standalone || Deno.env.get("INIT_CWD") === undefined, // deno task sets it
+  isInstalled: boolean = Deno.build.standalone || Deno.env.get("INIT_CWD") === undefined, // `deno task` sets INIT_CWD
 ): string {
   if (isInstalled) return "denamo";
   // npx runs an installed copy of Deno if there is one. The path of that copy does not contain `_npx`, so check the
@@ -120,22 +115,28 @@ export function invocation(
   return npx ? `npx -y deno@${Deno.version.deno} task denamo` : "deno task denamo";
 }
 
-/** Begin a command with {@link invocation} instead of `denamo`, so that it works when the user types it. */
+/** Replace `denamo` at the beginning of a command by {@link invocation}, so that the user can type the command. */
 export function typed(command: string): string {
   return command.replace(/^denamo\b/, () => invocation());
 }
 
 /** Find this many free ports of 127.0.0.1, from `first` upwards. The ports in `taken` are skipped. */
-export function freePorts(count: number, first: number, taken: readonly number[] = []): number[] {
+export function freePorts(
+  count: number,
+  first: number,
+  taken: readonly number[] = [],
+  onInUse: (port: number) => void = () => {},
+): number[] {
   const ports: number[] = [];
   for (let port = first; ports.length < count; port++) {
-    if (port > 65535) throw new Error(`fewer than ${count} free ports from ${first} upwards`);
+    if (port > 65535) throw new Error(`fewer than ${count} ports from ${first} upwards are free`);
     if (taken.includes(port)) continue;
     try {
       Deno.listen({ hostname: "127.0.0.1", port }).close();
       ports.push(port);
     } catch (error) {
       if (!(error instanceof Deno.errors.AddrInUse)) throw error;
+      onInUse(port);
     }
   }
   return ports;
@@ -156,10 +157,7 @@ export async function eachLine(stream: ReadableStream<Uint8Array>, onLine: (line
   if (rest !== "") onLine(rest);
 }
 
-/**
- * Resolves when all nodes have joined one cluster, and each of them is connected to all others. A node that has just
- * joined is a member before it is connected, and requests that need the others fail until then.
- */
+/** Resolves when all nodes are members of one cluster and connected to each other. Until then some requests fail. */
 export async function settled(
   nodes: readonly Pick<LocalNode, "name" | "address">[],
   context: Pick<Context, "connect">,
@@ -171,9 +169,8 @@ export async function settled(
       const { alive, connections: { peers } } = await client.admin("status", {});
       if (alive >= nodes.length && peers >= nodes.length - 1) break;
       if (performance.now() > deadline) {
-        throw new Error(
-          `${node.name} sees ${alive} of ${nodes.length} nodes alive, and is connected to ${peers}`,
-        );
+        const seen = `${alive} of ${nodes.length} nodes alive, and is connected to ${peers}`;
+        throw new Error(`the cluster is not ready: ${node.name} sees ${seen}`);
       }
       await sleep(50);
     }

@@ -3,7 +3,7 @@ import type { NodeClient } from "./node_client.ts";
 import { freePorts, invocation, settled } from "./local_node.ts";
 import { STATUS } from "./testing/states.ts";
 
-Deno.test("settled: a node that is a member, but not connected to the others yet, is waited for", async () => {
+Deno.test("settled: it waits until every node is a member and connected to the others", async () => {
   const answers = [[1, 0], [3, 0], [3, 1], [3, 2], [3, 2], [3, 2]].map(([alive, peers]) => (
     { ...STATUS, alive, connections: { clients: 1, peers } }
   ));
@@ -22,7 +22,7 @@ Deno.test("invocation: it returns the command that runs denamo in the same way a
   assertEquals(invocation("exec", "/usr/bin/denamo", true), "denamo");
 });
 
-Deno.test("freePorts: ports that are meant for something else are skipped", () => {
+Deno.test("freePorts: ports that the caller has reserved are skipped", () => {
   const [port] = freePorts(1, 20_000) as [number];
   assert(!freePorts(3, port, [port]).includes(port));
 });

@@ -1,5 +1,5 @@
-/** Connects commands to nodes, and describes requests that fail. */
-
+import type { Failure } from "../actors/coordinator/protocol.ts";
+import type { Refusal } from "../actors/ring_manager/protocol.ts";
 import type { Client } from "../net/client/client.ts";
 import { formatAddress } from "../net/wire/address.ts";
 import type { Context } from "./command.ts";
@@ -10,8 +10,8 @@ export type NodeClient = Pick<
   | ("submitGet" | "submitPut")
 >;
 
-/** An error message ends with this text if no node was contacted, because the credentials could not be read. */
-export const NOT_ASKED = "was not asked";
+/** An error message ends with this text if the credentials could not be read, so that no node was contacted. */
+export const NOT_ASKED = "was not contacted";
 
 export async function connectTo(
   where: { readonly host: string; readonly port: number; readonly zone?: string | undefined },
@@ -29,23 +29,12 @@ export async function connectTo(
 }
 
 /** A request that failed or was refused. `DenamoError` has these fields. */
-export interface RequestFailure {
-  readonly code: string;
-  readonly definite: boolean;
-  readonly message: string;
-  readonly answered?: number;
-  readonly needed?: number;
-}
+export type RequestFailure = Omit<Failure, "ok" | "code"> & { readonly code: string };
 
 /** A node's answer to a command: the node has carried it out, or refused it. */
-type Outcome = { readonly ok: true } | {
-  readonly ok: false;
-  readonly code: string;
-  readonly message: string;
-  readonly definite?: boolean;
-};
+type Outcome = { readonly ok: true } | Refusal & { readonly definite?: boolean };
 
-/** Throws an error if a node has refused a command. `advice` maps codes to more text for the error message. */
+/** Throws an error if a node has refused a command. `advice` maps error codes to text that is added to the message. */
 export function accepted<O extends Outcome>(
   outcome: O,
   advice: Readonly<Record<string, string>> = {},
@@ -67,7 +56,6 @@ export function isRequestFailure(error: unknown): error is Error & RequestFailur
 
 /** The message of a failed request, without its code. */
 export function messageOf({ code, message }: Pick<RequestFailure, "code" | "message">): string {
-  // Remove the code from the beginning of the message. If a node passed the error on, names of errors may stand before
-  // the code.
+  // If another node has passed the error on, its message also contains the text `DenamoError: `.
   return message.replace("DenamoError: ", "").replace(new RegExp(`(^|: )${code}: `), "$1");
 }

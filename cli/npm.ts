@@ -1,7 +1,4 @@
-/**
- * `deno task npm` makes `dist/npm`, the client as a package for Node and Bun. Deno makes it from a copy of the
- * sources, in which `node_network.ts` takes the place of Deno's sockets.
- */
+/** `deno task npm` makes `dist/npm`, the client for Node and Bun, with `node_network.ts` in place of Deno's sockets. */
 
 import { copyFileSync, cpSync, rmSync, statSync, writeFileSync } from "node:fs";
 import denoJson from "../deno.json" with { type: "json" };

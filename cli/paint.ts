@@ -10,11 +10,8 @@ export function paint(coloured: boolean) {
   const style = (code: number) => (text: string) =>
     coloured && text !== "" ? `\x1b[${code}m${text}\x1b[0m` : text;
   return {
-    /** For things that work. */
     green: style(32),
-    /** For things that need attention. */
     yellow: style(33),
-    /** For things that are broken. */
     red: style(31),
     bold: style(1),
     dim: style(2),
@@ -23,7 +20,7 @@ export function paint(coloured: boolean) {
   };
 }
 
-/** The width of a text in columns. Colour codes do not count. */
+/** The width of a text in columns. Colour codes have no width. */
 export function width(text: string): number {
   return [...text.replaceAll(/\p{Cc}\[\d*m/gu, "")].length;
 }
@@ -42,31 +39,29 @@ export function table(paint: Paint, headings: readonly string[], rows: readonly 
   return [names.map(paint.dim), ...rows].map((cells) => line(cells) + "\n").join("");
 }
 
-/** A bar for a value from 0 to 1, to an eighth of a character. A full bar has `columns` characters. */
+/** A bar for a value from 0 to 1, with a precision of an eighth of a character. A full bar has `columns` characters. */
 export function bar(share: number, columns: number): string {
   const eighths = Math.round(Math.min(1, Math.max(0, share)) * columns * 8);
   const rest = eighths % 8;
   return "█".repeat(Math.floor(eighths / 8)) + (rest > 0 ? "▏▎▍▌▋▊▉"[rest - 1] : "");
 }
 
-/** A small chart of the last values, one character for each. The tallest character stands for the highest of them. */
+/** A small chart of the last values, with one character for each. The highest value gets the tallest character. */
 export function chart(values: readonly number[], columns: number): string {
   const last = columns > 0 ? values.slice(-columns) : [];
   const most = Math.max(...last);
   return last.map((value) => "▁▂▃▄▅▆▇█"[most > 0 ? Math.round(value / most * 7) : 0]).join("");
 }
 
-/** Cut a text that is wider than `columns`. Colour codes are kept, and do not count. */
+/** Cut a text that is wider than `columns`. Colour codes are kept, and have no width. */
 export function clip(text: string, columns: number): string {
   if (width(text) <= columns) return text;
   let left = columns - 1;
-  return text.replace(
-    /(\p{Cc}\[\d*m)|./gu,
-    (one, colour) => colour || left-- > 0 ? one : left === -1 ? "…" : "",
-  );
+  const cut = (one: string, colour?: string) => colour || left-- > 0 ? one : left === -1 ? "…" : "";
+  return text.replace(/(\p{Cc}\[\d*m)|./gu, cut);
 }
 
-/** Break a text without colours into lines of at most `columns` characters, if its words are not longer. */
+/** Break a text without colours into lines of at most `columns` characters. A longer word gets a line of its own. */
 export function wrap(text: string, columns: number): string[] {
   const lines: string[] = [];
   for (const word of text.split(" ")) {
@@ -95,7 +90,6 @@ export function size(bytes: number): string {
   return `${rank === 0 ? value : value.toFixed(1)} ${units[rank]}`;
 }
 
-/** A count with its noun: `1 file`, `2 files`. */
 export function counted(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? "" : "s"}`;
 }

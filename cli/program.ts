@@ -1,4 +1,4 @@
-/** The program that `main.ts` loads. It loads clients and nodes only for commands that need them: that takes long. */
+/** The program that `main.ts` loads. Only commands that need a client or a node import one, because that takes long. */
 
 import { type Context, given } from "./command.ts";
 import { run } from "./run.ts";

@@ -9,7 +9,7 @@ function shown(watched: boolean, columns: number) {
   return { progress, said, clock };
 }
 
-Deno.test("progress: on a terminal, a bar stays on one line and is redrawn at most every 100 ms", () => {
+Deno.test("progress: on a terminal, a bar stays on one line, leaves room for the text, and is redrawn at most every 100 ms", () => {
   const { progress, said, clock } = shown(true, 40);
   progress.show(0.1, "at once");
   clock.now = 100;
@@ -21,7 +21,7 @@ Deno.test("progress: on a terminal, a bar stays on one line and is redrawn at mo
   progress.clear();
   assertEquals(said, [
     `\r\x1b[K${"█".repeat(15)}${"·".repeat(15)} half`,
-    `\r\x1b[K${"█".repeat(30)} all of it`.slice(0, 43),
+    `\r\x1b[K${"█".repeat(3)} all of it, and then some more of it`,
     "\r\x1b[K",
   ]);
 });

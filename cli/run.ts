@@ -7,6 +7,16 @@ import { asksForHelp, describeFlags, isHelp, parseFlags } from "./flags.ts";
 import { isRequestFailure, messageOf, type RequestFailure } from "./node_client.ts";
 import { type Paint, paint } from "./paint.ts";
 
+/** Maps names that other programs give their commands to the commands of denamo. */
+const SYNONYMS: ReadonlyMap<string, string> = new Map([
+  ["set", "put"],
+  ["delete", "del"],
+  ["rm", "del"],
+  ["remove", "del or force-remove"],
+  ["keys", "export"],
+  ["list", "export or cluster-state"],
+]);
+
 export async function run(line: readonly string[], context: Context): Promise<number> {
   const isVersion = line[0] === "version" || line[0] === "--version" || line[0] === "-V";
   if (isVersion) return await runCommand(version, line.slice(1), context); // does not load the other commands
@@ -63,7 +73,12 @@ function runNone(line: readonly string[], commands: readonly Command[], { termin
   const [first, second] = helpAt < 0 ? line : line.slice(0, helpAt);
   const group = commands.filter(({ name }) => first === undefined || name.startsWith(`${first} `));
   if (first !== undefined && (group.length === 0 || second !== undefined)) {
-    terminal.err(unknownCommand(group.length === 0 ? first : `${first} ${second}`, commands));
+    const name = group.length === 0 ? first : `${first} ${second}`;
+    const synonym = SYNONYMS.get(name.toLowerCase());
+    const hint = synonym === undefined
+      ? didYouMean(name, commands.map((command) => command.name))
+      : `; did you mean ${synonym}?`;
+    terminal.err(`denamo: unknown command ${name}${hint}\ndenamo help lists the commands\n`);
     return EXIT.usage;
   }
   const text = overview(group, paint(terminal.coloured));
@@ -72,7 +87,7 @@ function runNone(line: readonly string[], commands: readonly Command[], { termin
   return helpAt < 0 ? EXIT.usage : EXIT.done;
 }
 
-/** The runtime replaces invalid UTF-8 by U+FFFD, so different keys would become the same key. */
+/** Reports an argument that is not UTF-8. Deno replaces invalid bytes by U+FFFD, so different keys would become one. */
 function garbled(line: readonly string[], command: Command): string | undefined {
   const argument = line.find((argument) => argument.includes("\ufffd") || !argument.isWellFormed());
   if (argument === undefined) return undefined;
@@ -96,24 +111,20 @@ function rivalry(values: Readonly<Record<string, unknown>>, { rivals = [] }: Com
   return undefined;
 }
 
-const EXIT_CODES = "0 done, 1 failed, 2 usage, 3 not found, 4 siblings where one value was asked for,\n" +
-  "5 quorum unmet or timed out; from health, status and cluster-state: requests fail, 6 cannot connect";
-
 /** The text that `denamo` shows without a command. */
 function overview(commands: readonly Command[], paint: Paint): string {
   const width = Math.max(...commands.map(({ name }) => name.length));
   const lines = commands.map(({ name, summary }) => `  ${paint.green(name.padEnd(width))}  ${summary}`);
-  return [
-    `${paint.bold("denamo")}: a leaderless, replicated key-value store that is always writeable`,
-    "",
-    `${paint.bold("Usage:")} denamo COMMAND [FLAGS]`,
-    "",
-    ...lines,
-    "",
-    "denamo COMMAND --help tells more. Exit codes:",
-    EXIT_CODES,
-    "",
-  ].join("\n");
+  return `${paint.bold("denamo")}: a leaderless, replicated key-value store that is always writeable
+
+${paint.bold("Usage:")} denamo COMMAND [FLAGS]
+
+${lines.join("\n")}
+
+denamo COMMAND --help tells more. Exit codes:
+0 done, 1 failed, 2 usage, 3 not found, 4 siblings where one value was asked for,
+5 quorum unmet or timed out; from health, status and cluster-state: requests fail, 6 cannot connect
+`;
 }
 
 function commandHelp(command: Command, paint: Paint): string {
@@ -130,9 +141,4 @@ function commandHelp(command: Command, paint: Paint): string {
     ...examples.map((example) => `  denamo ${example}`),
     "",
   ].join("\n");
-}
-
-function unknownCommand(name: string, commands: readonly Command[]): string {
-  const hint = didYouMean(name, commands.map((command) => command.name));
-  return `denamo: unknown command ${name}${hint}\ndenamo help lists the commands\n`;
 }

@@ -14,7 +14,7 @@ async function denamo(line: string, options: WorldOptions | World = {}): Promise
 
 const encode = (text: string) => new TextEncoder().encode(text);
 
-Deno.test("the examples in the README of RLDB, denamo's predecessor, print the same answers", async () => {
+Deno.test("the examples in the README of RLDB, denamo's predecessor, print the answers that it shows", async () => {
   const world = new World();
   await denamo("put -p 3001 -k foo -v bar", world);
   assertEquals(world.stdout, `{"message":"Ok"}\n`);
@@ -40,7 +40,7 @@ Deno.test("the examples in the README of RLDB, denamo's predecessor, print the s
   assertEquals(world.addresses.slice(0, 3), ["127.0.0.1:3001", "127.0.0.1:3001", "127.0.0.1:3001"]);
 });
 
-Deno.test("put: --help as a value is refused with a hint, and does not print the help text", async () => {
+Deno.test("put: --help as a value is refused with advice, and does not print the help text", async () => {
   for (const value of ["--help", "-h"]) {
     const world = await denamo(`put -k foo -v ${value}`);
     assertEquals([world.code, world.stdout, world.asked], [2, "", []]);
@@ -58,7 +58,7 @@ Deno.test("put, get and del ask a member in the zone that --zone names", async (
   assertEquals(world.zones, ["west", "west", "west"]);
 });
 
-Deno.test("get: for a missing key, it prints no values but a context, and exits with 3", async () => {
+Deno.test("get: for a missing key, it prints a context and an empty list of values, and exits with 3", async () => {
   const world = await denamo("get -k nothing");
   assertEquals([world.code, world.stdout], [3, `{"values":[],"context":"0709"}\n`]);
   assertEquals((await denamo("get -k nothing --raw")).code, 3);
@@ -134,6 +134,8 @@ Deno.test("usage errors: the exit code is 2, and a message says what was expecte
     ["", /Usage:/],
     ["pit -k a", /unknown command pit; did you mean (put|ping)\?/],
     ["cluster-stat", /did you mean cluster-state\?/],
+    ["SET foo bar", /unknown command SET; did you mean put\?/],
+    ["remove foo", /did you mean del or force-remove\?/],
     ["xyzzyxyzzy", /unknown command xyzzyxyzzy\n/],
     ["get", /-k, --key is missing: The key/],
     ["get -k", /-k needs a value/],
@@ -205,7 +207,7 @@ Deno.test("help: every command has a help text that names all its flags", async 
   }
 });
 
-Deno.test("join-cluster: it prints Ok, or the refusal with advice", async () => {
+Deno.test("join-cluster: it prints Ok, or the refusal", async () => {
   const line = "join-cluster -p 3002 --known-cluster-node 127.0.0.1:3001";
   const joined = await denamo(line, { admin: { join: { ok: true, epoch: 2, members: [] } } });
   assertEquals([joined.code, joined.stdout], [0, `{"message":"Ok"}\n`]);
@@ -215,8 +217,7 @@ Deno.test("join-cluster: it prints Ok, or the refusal with advice", async () => 
   assertEquals([refused.code, refused.stdout], [1, ""]);
   assertEquals(JSON.parse(refused.stderr).error, {
     code: "has-data",
-    message: "the node holds 3 keys: stop the node, remove its data directory (its data is lost), " +
-      "start it, and join before you write to it",
+    message: "the node holds 3 keys",
     definite: true,
   });
 });
@@ -270,6 +271,11 @@ Deno.test("replace: it asks a known member for the old member's id, and sends th
   assertEquals(world.addresses, ["127.0.0.1:3001", "127.0.0.1:3004"]);
   assertEquals(world.asked.at(-1), ["replace", { known: "127.0.0.1:3001", old: "2".repeat(32) }]);
   const taken = { ok: false, code: "address-taken", message: "a:1 is the address of 22" };
+  const member = { ok: false, code: "already-member", message: "this node is a member already" };
+  const late = await denamo("replace 2222 -p 3004 --known-cluster-node 127.0.0.1:3001", {
+    admin: { ...admin, replace: member },
+  });
+  assertMatch(JSON.parse(late.stderr).error.message, /: to remove the dead member, use denamo force-remove$/);
   const early = await denamo("replace 2222 -p 3004 --known-cluster-node 127.0.0.1:3001", {
     admin: { ...admin, replace: taken },
   });
@@ -315,7 +321,10 @@ Deno.test("join-cluster: a refusal says what to do, and does not contain the nam
 function machine(nodes: Readonly<Record<string, "runs" | "stopped">>): Environment {
   const disk = {
     exists: (path: string) => path.replace("./denamo-data/", "") in nodes,
-    list: (path: string) => path === "./denamo-data" ? Object.keys(nodes) : ["00000001.log", "lock"],
+    list: (path: string) => {
+      if (path === "./denamo-data") return Object.keys(nodes);
+      return path.split("/")[2]! in nodes ? ["00000001.log", "lock"] : [];
+    },
     lock: (path: string) => {
       if (nodes[path.split("/")[2]!] === "runs") throw new DiskError("locked", path, "held");
       return { release: () => {} };
@@ -380,6 +389,7 @@ Deno.test("server: without configuration it starts a single node, and a signal s
   world.signal();
   assertEquals([await ended, world.stopped], [0, true]);
   assertEquals(world.stdout, "denamo: serving on 127.0.0.1:3001\n");
+  assertMatch(world.stderr, /^denamo server: .* founds a new cluster; .* --seeds HOST:PORT\n$/);
   try {
     world.signal();
     assert(false, "the second signal forces");
@@ -389,7 +399,7 @@ Deno.test("server: without configuration it starts a single node, and a signal s
 });
 
 Deno.test("server: if the root supervisor gives up, it prints the reason and exits with 1", async () => {
-  const world = new World({ environment: machine({}) });
+  const world = new World({ environment: machine({ 3001: "stopped" }) });
   const ended = run(["server"], world);
   await world.nodeStarts.promise;
   world.giveUp("coordinator crashed 6 times within 10 s");

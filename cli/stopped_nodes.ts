@@ -1,13 +1,10 @@
-/**
- * Finds data of stopped nodes. The default data directory is named after the port. So a node that is started again with
- * another port would begin with an empty directory, and its data would seem to be lost.
- */
+/** Finds data of stopped nodes. A node that is started again with another port would not find its data by itself. */
 
 import { type Disk, DiskError } from "../actors/runtime/environment.ts";
 import { namesIn } from "../actors/node/files.ts";
 import { journalDirectory } from "../actors/node/data_directory.ts";
 
-/** The data directories of stopped nodes next to `directory`. Empty if `directory` exists: no new node is created. */
+/** Returns the data directories of stopped nodes next to `directory`; none if `directory` itself exists. */
 export function stoppedBeside(directory: string, disk: Disk): string[] {
   if (disk.exists(directory)) return [];
   const parent = directory.slice(0, directory.lastIndexOf("/"));

@@ -19,7 +19,6 @@ interface Stream {
   writeSync(bytes: Uint8Array): number;
 }
 
-/** Standard streams, environment variables and files, as commands use them. */
 export type Terminal = Pick<RealTerminal, keyof RealTerminal>;
 
 export class RealTerminal {
@@ -29,10 +28,11 @@ export class RealTerminal {
   readonly watched: boolean = Deno.stderr.isTerminal();
   /** Whether to use colours: standard output is a terminal, and `NO_COLOR` is not set. */
   readonly coloured: boolean = this.interactive && !Deno.noColor;
+  /** Whether the reader of standard output has closed it. Then more output is useless. */
+  abandoned = false;
   readonly #stdout: Stream;
   readonly #stderr: Stream;
   readonly #program: string;
-  #abandoned = false;
   #neverWaits = false;
   /** Called when the size of the window changes. Null while this process does not use the whole window. */
   #onResize: (() => void) | null = null;
@@ -52,24 +52,18 @@ export class RealTerminal {
     return this.interactive && Deno.consoleSize().rows || 24;
   }
 
-  /** Whether the reader of standard output has closed it. Then more output is useless. */
-  get abandoned(): boolean {
-    return this.#abandoned;
-  }
-
   /** Write text to standard output. If writing fails, report the error and end the process. */
   out(text: string): void {
     if (this.#neverWaits) standardOutput.write(text);
     else this.outBytes(new TextEncoder().encode(text));
   }
 
-  /** Write bytes to standard output, like {@link RealTerminal.out}. */
   outBytes(bytes: Uint8Array): void {
     const error = writeAll(this.#stdout, bytes);
     if (error === undefined) return;
     // The reader may close the pipe (`denamo get … | head`). This is not an error: stop writing without a message.
-    this.#abandoned ||= error instanceof Deno.errors.BrokenPipe;
-    if (this.#abandoned) return;
+    this.abandoned ||= error instanceof Deno.errors.BrokenPipe;
+    if (this.abandoned) return;
     this.err(`${this.#program}: cannot write to standard output: ${reasonOf(error)}\n`);
     this.exit(1);
   }
@@ -81,11 +75,7 @@ export class RealTerminal {
     else writeAll(this.#stderr, new TextEncoder().encode(text));
   }
 
-  /**
-   * Use the whole window, until {@link RealTerminal.giveWindow} is called or the process ends. `onKey` is called with
-   * each key that the user presses, as the terminal sends it. Ctrl-C is such a key, too, and no signal. `onResize` is
-   * called when the size of the window has changed.
-   */
+  /** Use the whole window until `giveWindow` is called. `onKey` gets each key as the terminal sends it, even Ctrl-C. */
   takeWindow(onKey: (key: string) => void, onResize: () => void): void {
     this.#onResize = onResize;
     if (Deno.build.os !== "windows") Deno.addSignalListener("SIGWINCH", onResize);
@@ -182,7 +172,7 @@ export class RealTerminal {
     return Deno.env.toObject();
   }
 
-  /** Call `task` at SIGINT and SIGTERM, and when the terminal is closed. Returns a function that ends this. */
+  /** Call `task` at SIGINT and SIGTERM, and when the terminal is closed. Returns a function that stops listening. */
   onStop(task: () => void): () => void {
     let last = -Infinity;
     const handler = () => {
@@ -202,7 +192,7 @@ export class RealTerminal {
     }
     for (const [signal, listener] of listeners) Deno.addSignalListener(signal, listener);
     void endEarlyStop().then((isStopped) => {
-      if (isStopped && last === -Infinity) handler(); // the signal came before these listeners
+      if (isStopped && last === -Infinity) handler(); // a signal came before these listeners were added
     });
     return () => listeners.forEach(([signal, listener]) => Deno.removeSignalListener(signal, listener));
   }
@@ -220,12 +210,9 @@ export class RealTerminal {
   }
 }
 
-/**
- * Some editors and shells write UTF-16, or UTF-8 with a byte order mark. The text should begin with an ASCII character,
- * as JSON does. Then a 0 in the first or second byte means UTF-16.
- */
+/** Decode a text file that begins with an ASCII character, as JSON does. Some editors and shells write UTF-16. */
 export function textOf(bytes: Uint8Array): string {
-  const [first, second] = bytes;
+  const [first, second] = bytes; // a 0 in one of them means UTF-16
   const isLittle = first === 0xff && second === 0xfe || second === 0;
   const isBig = first === 0xfe && second === 0xff || first === 0;
   return new TextDecoder(isLittle ? "utf-16le" : isBig ? "utf-16be" : "utf-8").decode(bytes);

@@ -2,18 +2,15 @@
 
 export class Lines implements AsyncIterable<string> {
   readBytes = 0;
-  readonly #bytes: ReadableStream<Uint8Array>;
 
   /** @param sizeBytes the size of the file; null if it is not known */
-  constructor(bytes: ReadableStream<Uint8Array>, readonly sizeBytes: number | null) {
-    this.#bytes = bytes;
-  }
+  constructor(readonly bytes: ReadableStream<Uint8Array>, readonly sizeBytes: number | null) {}
 
   /** The lines in order, without their ends. Throws a `TypeError` if the text is not valid UTF-8. */
   async *[Symbol.asyncIterator](): AsyncGenerator<string, void> {
     const decoder = new TextDecoder("utf-8", { fatal: true });
     let line: string[] = []; // the parts of a line that has not ended yet
-    for await (const bytes of this.#bytes) {
+    for await (const bytes of this.bytes) {
       this.readBytes += bytes.length;
       const [first, ...rest] = decoder.decode(bytes, { stream: true }).split("\n");
       line.push(first!);
@@ -28,13 +25,11 @@ export class Lines implements AsyncIterable<string> {
   }
 }
 
-/** A text file. Until it is complete, its name ends with `.part`. Only its owner can read the data of a cluster. */
+/** A text file with data of a cluster. Only its owner can read it. Until it is complete, its name ends with `.part`. */
 export class NewFile {
-  readonly #path: string;
   readonly #file: Deno.FsFile;
 
-  constructor(path: string) {
-    this.#path = path;
+  constructor(readonly path: string) {
     this.#file = Deno.openSync(`${path}.part`, { write: true, create: true, truncate: true, mode: 0o600 });
   }
 
@@ -43,15 +38,15 @@ export class NewFile {
     for (let written = 0; written < bytes.length;) written += this.#file.writeSync(bytes.subarray(written));
   }
 
-  /** Close the complete file, and give it its name. Its content is then on stable storage. */
+  /** Sync and close the complete file, and remove `.part` from its name. */
   finish(): void {
     this.#file.syncDataSync();
     this.#file.close();
-    Deno.renameSync(`${this.#path}.part`, this.#path);
+    Deno.renameSync(`${this.path}.part`, this.path);
   }
 
   abandon(): void {
     this.#file.close();
-    Deno.removeSync(`${this.#path}.part`);
+    Deno.removeSync(`${this.path}.part`);
   }
 }

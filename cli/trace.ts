@@ -1,5 +1,3 @@
-/** `--trace`: shows which steps each node took for a request, and how long they took. */
-
 import type { Span } from "../actors/runtime/tracing.ts";
 import { type Context, reasonOf } from "./command.ts";
 import { toggled } from "./flags.ts";
@@ -41,7 +39,7 @@ export async function traced<T>(
   }
 }
 
-/** Collect the spans from all members. `silent` has the addresses of members that do not answer. */
+/** Collect the spans of a trace from all members. Also returns the addresses of members that do not answer. */
 async function spansFrom(context: Context, client: NodeClient, id: string) {
   const { members } = await client.admin("ring", {}).catch(() => ({ members: [] }));
   const silent: string[] = [];
@@ -66,21 +64,17 @@ export function waterfall(paint: Paint, spans: readonly Span[]): string {
   const wholeMs = Math.max(...roots.map(({ startMs, durationMs }) => startMs + durationMs)) - first;
   const scale = BAR_COLUMNS / Math.max(wholeMs, 0.001);
   const rows: string[][] = [];
-  /** Add a span and its children. `clockMs` corrects the clock of the span's node. */
+  /** Add a span and its children. `clockMs` is added to the span's start, to correct the clock of its node. */
   const add = (span: Span, depth: number, parent: Span | null, clockMs: number) => {
     const { id, name, node, durationMs, attributes, error } = span;
     const startMs = withinParent({ ...span, startMs: span.startMs + clockMs }, parent);
     const at = Math.max(0, startMs - first);
     const length = Math.max(durationMs, 1 / (8 * scale));
     const indent = "  ".repeat(depth);
-    rows.push([
-      `${indent}${name}`,
-      node,
-      at.toFixed(2),
-      durationMs.toFixed(2),
-      " ".repeat(Math.min(BAR_COLUMNS - 1, Math.floor(at * scale))) +
-      (error === null ? paint.green : paint.red)(bar(length * scale / BAR_COLUMNS, BAR_COLUMNS)),
-    ]);
+    const colour = error === null ? paint.green : paint.red;
+    const gap = " ".repeat(Math.min(BAR_COLUMNS - 1, Math.floor(at * scale)));
+    const drawn = gap + colour(bar(length * scale / BAR_COLUMNS, BAR_COLUMNS));
+    rows.push([`${indent}${name}`, node, at.toFixed(2), durationMs.toFixed(2), drawn]);
     const facts = Object.entries(attributes).map(([fact, value]) =>
       `${fact.replace("_", " ")}: ${Array.isArray(value) ? value.join(", ") : value}`
     );
@@ -96,10 +90,7 @@ export function waterfall(paint: Paint, spans: readonly Span[]): string {
   return table(paint, ["step", "node", ">start ms", ">took ms", ""], rows);
 }
 
-/**
- * Machines' clocks differ, so a span that seems to start outside of its parent is moved into it. It may still end later
- * than its parent, because a request does not wait for slow replicas.
- */
+/** Returns the start of a span. If it is outside of the parent span, because clocks differ, returns a time inside. */
 function withinParent({ startMs, durationMs }: Span, parent: Span | null): number {
   if (parent === null) return startMs;
   if (startMs <= parent.startMs + parent.durationMs) return Math.max(startMs, parent.startMs);

@@ -17,7 +17,7 @@ function span(id: string, parentId: string | null, startMs: number, durationMs: 
   };
 }
 
-Deno.test("waterfall: a step that wrong clocks place outside the step that it belongs to is moved inside", () => {
+Deno.test("waterfall: if wrong clocks place a step outside its parent step, it is moved inside", () => {
   const spans = [
     span("request", null, 100, 50),
     span("slow", "request", 130, 60), // ends later than the request, which did not wait for it

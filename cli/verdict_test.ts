@@ -87,13 +87,13 @@ Deno.test("health: if no node listens at the address, it says so and exits with 
 
 Deno.test("health: if the credentials cannot be read, it prints the reason and exits with 6", async () => {
   const unread = new Refused("connect", true);
-  unread.message = "connect: others can read the file open; 127.0.0.1:3001 was not asked";
+  unread.message = "connect: others can read the file open; 127.0.0.1:3001 was not contacted";
   const world = new World({ unreachable: unread });
   assertEquals(await run(["health"], world), 6);
   assertMatch(world.stdout, /others can read the file open/);
 });
 
-Deno.test("health: if the node hangs, it ends after the timeout and exits with 6", async () => {
+Deno.test("health: if the node does not answer, the command ends after the timeout and exits with 6", async () => {
   const world = new World();
   world.connect = () => new Promise(() => {});
   assertEquals(await run(["health", "--timeout", "20"], world), 6);

@@ -5,11 +5,11 @@ import { sleep } from "../actors/runtime/periodic.ts";
 import type { Protocol } from "../actors/runtime/protocol.ts";
 
 /**
- * Accept connections until the socket is closed. A loop that ended at the first error would be wrong: after "out of
- * file descriptors", the node would run, but nobody could connect to it. This loop pauses instead.
+ * Accept connections until the socket is closed. After an error such as "out of file descriptors", pauses and goes on,
+ * so that clients can connect again later.
  *
- * @param serve handles a connection from its first byte to its last. If its promise rejects, the actor crashes
- * @param makeRoom closes a connection that can be spared, because no file descriptor is left. Returns whether it did
+ * @param serve handles a connection from its first byte to its last. If its promise rejects, the calling actor crashes
+ * @param makeRoom is called when no file descriptor is left. Returns true if it has closed another connection
  */
 export async function acceptAll(
   socket: Listener,
@@ -26,7 +26,7 @@ export async function acceptAll(
     } catch (error) {
       if (!(error instanceof NetworkError)) throw error;
       if (error.code === "closed") return;
-      if (error.code === "reset") continue; // the connection ended before it was accepted, as port scanners do
+      if (error.code === "reset") continue; // the client, perhaps a port scanner, has closed the connection
       if (!troubled) log.warn("cannot accept connections now", { reason: error.message });
       troubled = true;
       await sleep(clock, error.code === "exhausted" && makeRoom() ? 0 : LIMITS.acceptPauseMs);

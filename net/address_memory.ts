@@ -1,6 +1,6 @@
 /**
- * Saves the latest known address of each member in the journal, under the name `address/ID`, after the start number of
- * the member (4 bytes). Also detects a second process that runs on a copy of this data directory.
+ * Saves the latest address of each member in the journal, under `address/ID`. An entry begins with 4 bytes that say how
+ * often the member's process was started. Also refuses to start on a copy of a data directory that is in use.
  */
 
 import type { Announcement } from "../actors/gossiper/addresses.ts";
@@ -20,11 +20,8 @@ export function loadAddress(journal: Pick<NodeJournal, "get">, node: NodeId): An
   return { node, life, address: decodeUtf8(bytes.subarray(LIFE_BYTES)) };
 }
 
-/** Does not wait until the address is durable: if it is lost, the member announces it again. */
-export function saveAddress(
-  journal: Pick<NodeJournal, "set">,
-  { node, life, address }: Announcement,
-): void {
+/** Save an address, without waiting until it is durable. If it is lost, the member announces it again. */
+export function saveAddress(journal: Pick<NodeJournal, "set">, { node, life, address }: Announcement): void {
   const number = new Uint8Array(LIFE_BYTES);
   putU32(number, 0, life);
   journal.set(factOf(node), concatBytes(number, encodeUtf8(address))).catch(() => {});
@@ -35,9 +32,9 @@ function factOf(node: NodeId): string {
 }
 
 /**
- * Refuse to start if this data directory is a copy of the directory of a running process. That process has the same
- * node id, and still answers at the previous address. It does no harm if it belongs to another cluster: then this
- * cluster was restored from a backup of that one.
+ * Refuse to start if this data directory is a copy, and a process runs on the original directory. That process has the
+ * same node id, and answers at the node's last known address. A process of another cluster is ignored: then this
+ * cluster was restored from a backup of the other one.
  *
  * @throws {Error} that names the directory and the address in use
  */

@@ -25,10 +25,10 @@ import { listen } from "./native/listener.ts";
 import { allCores, type NodeCores } from "./node_cores.ts";
 import { drain, DRAIN_MS, LEFT, Life, REMOVED } from "./node_life.ts";
 import { type NodeOptions, settingsOf } from "./node_options.ts";
-import { type Materials, partsOf, VERSION } from "./node_parts.ts";
+import { type Materials, partsOf, type Prepared, VERSION } from "./node_parts.ts";
 import { RequestFigures } from "./request_figures.ts";
 import { formatAddress } from "./wire/address.ts";
-import { authorityOf, letUsersIn, renew, secured } from "./wire/secured.ts";
+import { renew, secured, secureNetworkOf } from "./wire/secured.ts";
 
 export { LEFT, REMOVED, VERSION };
 export type { EngineName, NodeCores, NodeOptions };
@@ -86,15 +86,14 @@ export class Node implements AsyncDisposable {
     cores: NodeCores = {},
   ): Promise<Node> {
     const given = settingsOf(options);
-    // Readers of logs and of `status` do not know in which directory the process started.
+    // Make the path absolute: readers of logs and of `status` do not know the working directory of this process.
     const settings = environment ? given : { ...given, path: absolutePath(given.path) };
     const world = environment ?? realEnvironment({
       node: options.advertise ?? `${settings.host}:${settings.port}`,
       ...(options.logLevel !== undefined && { logLevel: options.logLevel }),
       ...(options.logFormat !== undefined && { logFormat: options.logFormat }),
     });
-    const { clock } = world;
-    const log = new CountedLog({ log: world.log, clock, isVerbose: options.logLevel === "debug" });
+    const log = new CountedLog({ ...world, isVerbose: options.logLevel === "debug" });
     const env = await secured({ ...world, log }, settings.keys);
     const socket = await listen(env.network, { host: settings.host, port: settings.port });
     let journal: NodeJournal | null = null;
@@ -102,9 +101,10 @@ export class Node implements AsyncDisposable {
     try {
       journal = await openJournal(settings, { ...env, disk: reserveDisk(env.disk, reserve) });
       clearSnapshot({ settings, environment: env });
-      const given = { settings, env, cores: allCores(cores), socket, journal, reserve };
       const isSimulated = environment !== undefined;
-      return await Node.#compose({ ...given, isSimulated }, options, world.network, log, cores.version);
+      const common = { settings, env, isSimulated, cores: allCores(cores), socket, journal, reserve };
+      const prepared = { ...common, openNetwork: world.network, resp: options.resp };
+      return await Node.#compose(prepared, options, log, cores.version);
     } catch (error) {
       socket.close();
       await journal?.close().catch(() => {}); // the first error is the one to report
@@ -113,15 +113,14 @@ export class Node implements AsyncDisposable {
     }
   }
 
-  /** Start the actors of the node. `network` is the network without the encryption between members. */
+  /** Start the actors of the node. */
   static async #compose(
-    given: Pick<Materials, "settings" | "env" | "isSimulated" | "cores" | "socket" | "journal" | "reserve">,
-    { http: httpOptions, resp, tracing }: NodeOptions,
-    network: Network,
+    prepared: Prepared,
+    { http: httpOptions, tracing }: NodeOptions,
     log: CountedLog,
     version: NodeCores["version"],
   ): Promise<Node> {
-    const { settings, env, socket, journal, reserve } = given;
+    const { settings, env, socket, journal, reserve, openNetwork } = prepared;
     const address = settings.advertise ?? formatAddress(socket.endpoint);
     const ring = await ringOf(settings, env, journal, address);
     await refuseSecondProcess(env, journal, { path: settings.path, ring, address });
@@ -135,7 +134,7 @@ export class Node implements AsyncDisposable {
     });
     const budget = new Budget(env.clock);
     const tracer = new Tracer({ node: address, process: bootId, clock: env.clock });
-    const traces = tracing === undefined ? null : exportOf(tracing, env, network, tracer);
+    const traces = tracing === undefined ? null : exportOf(tracing, env, openNetwork, tracer);
     const system = new ActorSystem({ node, environment: env, tracer });
     const access = accessOf(env, journal, life);
     const openHttp = openHttpOf(httpOptions);
@@ -145,20 +144,8 @@ export class Node implements AsyncDisposable {
       env.log.warn("other machines can read this node's metrics without encryption", { open: openHttp });
     }
     const figures = new RequestFigures();
-    const materials = {
-      ...given,
-      life,
-      system,
-      budget,
-      figures,
-      collection,
-      access,
-      traces,
-      http,
-      openHttp,
-      openNetwork: network,
-      resp,
-    };
+    const shared = { life, system, budget, figures, collection, access, traces, http, openHttp };
+    const materials = { ...prepared, ...shared };
     await system.start(nodeTree(partsOf(materials)));
     reserve.keep();
     void system.terminated.then(() => reserve.stop());
@@ -217,6 +204,7 @@ function exportOf(
 
 /** Read the table of users from the journal, and let these users log in. */
 function accessOf(env: Environment, journal: NodeJournal, life: Life): Access {
+  const network = secureNetworkOf(env);
   const access = new Access({
     node: life.facts.nodeId,
     members: () => life.ring.members.map(({ id }) => id),
@@ -232,8 +220,8 @@ function accessOf(env: Environment, journal: NodeJournal, life: Life): Access {
       }
     },
     passwords,
-    authority: () => authorityOf(env),
+    authority: () => network?.authority ?? null,
   });
-  letUsersIn(env, ({ name, password }) => access.logIn(name, password));
+  if (network !== undefined) network.logIn = ({ name, password }) => access.logIn(name, password);
   return access;
 }

@@ -23,10 +23,10 @@ import type { Settings } from "../actors/node/settings.ts";
 
 /**
  * If a member reports for this long that another process has this node's id, this node stops. At first the report may
- * be wrong: perhaps the member still sees a connection of this node's previous process, which lost power.
+ * be wrong: after a power failure, the member may still see the connection of this node's previous process.
  */
 const TWIN_MS = 3 * LIMITS.pingMs;
-/** The state in `status` while this directory may be an older copy; see `actors/node/trust.ts`. */
+/** The state in `status` while this node's data directory may be an older copy; see `actors/node/trust.ts`. */
 const MOVED = "moved: reads do not count this node until it has connected to every member";
 
 /** The identity and the state of a node: what it read from its journal at the start, and what has changed since. */
@@ -39,22 +39,22 @@ export class Life {
   onMoved: (node: NodeId) => void = () => {};
   /** Returns how long ago a member last sent something. The listener sets this function. */
   silentMs: (node: NodeId) => number = () => Infinity;
-  /** Returns why this node cannot serve requests for keys; null if it can. The operator sets this function. */
+  /** Returns why this node cannot serve requests for keys; null if it can. The actor `operator` sets this function. */
   refusing: () => string | null = () => null;
   /** Whether this node reaches too few members to serve reads or writes. */
   isCutOff = false;
-  /** Returns why this node refuses writes: it should be in another cluster. Null if it accepts them. */
+  /** Returns a text if this node refuses writes, because it seems to belong to another cluster; otherwise null. */
   refusingWrites: () => string | null = () => null;
   /** Why the node stopped by itself; null if it did not. */
   fenced: string | null = null;
-  /** Whether the node stops because it was leaving and is no longer a member. */
+  /** Whether the node is stopping because it was leaving the cluster, and is no longer a member. */
   isDeparting = false;
   /** The names of the actors that serve clients. */
   ports: readonly string[] = ["listener"];
   /** Why the node does not serve normally, for example `draining`; null if it does. */
   condition: string | null = null;
   readonly trust: Trust;
-  /** Remembers the starts of other nodes, to detect older copies of data directories. */
+  /** Remembers the process starts of other nodes, to detect older copies of data directories. */
   readonly lives: Lives;
   readonly addresses: Addresses;
   readonly clocks: ClusterClock;
@@ -153,7 +153,7 @@ export class Life {
     return this.current.ring;
   }
 
-  /** Returns the report about this node and its cluster that clients get. */
+  /** Returns this node's state and the list of members, for clients. */
   about(): About {
     const cutOff = this.isCutOff ? "this node can reach too few of the other members" : null;
     return {
@@ -163,7 +163,7 @@ export class Life {
     };
   }
 
-  /** Returns the figures for `status` that no actor counts. */
+  /** Returns the part of `status` that no actor provides. */
   figures(
     system: ActorSystem,
     others: Pick<NodeStatus, "clockAheadMs" | "openHttp" | "traces">,
@@ -188,12 +188,12 @@ export class Life {
   }
 }
 
-/** The reasons of a node that stops because it was removed from the cluster, or has left it. */
+/** Why a node has stopped, as a text for people: it was removed from the cluster, or has left it as planned. */
 export const REMOVED =
   "this node was removed from the cluster and stops; start it with an empty directory to join again";
 export const LEFT = "it has left the cluster, and holds nothing any more";
 
-/** How long a stopping node waits for the requests under way, and how often it looks. */
+/** How long a stopping node waits for the requests under way, and how often it checks whether they have ended. */
 export const DRAIN_MS = 5_000;
 const DRAIN_POLL_MS = 20;
 

@@ -8,17 +8,17 @@ import type { HttpOptions } from "./http/http_options.ts";
 
 /** The options of a node. Each of them has a default; see `cli/README.md`. */
 export interface NodeOptions {
-  /** The address to listen on. Without `secrets`, only this machine may be able to reach it. Default `127.0.0.1`. */
+  /** The address to listen on. Without `secrets`, it must be a loopback address. Default `127.0.0.1`. */
   readonly host?: string;
   /**
    * The cluster's secret, with at least 32 characters. With a secret, every connection is encrypted, and only processes
    * that know it and users with a password can connect. To change the secret, list the new one and then the old one for
-   * a while: the node accepts all of them, and connects to other nodes with the first. Default none.
+   * a while: the node accepts both, and uses the first one to connect to other nodes. Default none.
    */
   readonly secrets?: readonly string[];
   /** The port of the native protocol; 0 takes a free port. Default 3001. */
   readonly port?: number;
-  /** The address at which clients and other nodes reach this node, `host:port`. Default: where it listens. */
+  /** The address at which clients and other nodes reach this node, `host:port`. Default: `host` and `port`. */
   readonly advertise?: string;
   /** The name of the cluster. Nodes of a cluster with another name are refused. Default `denamo`. */
   readonly cluster?: string;
@@ -34,7 +34,7 @@ export interface NodeOptions {
   readonly conflicts?: ConflictPolicy;
   /**
    * `n`: the number of replicas N, which is fixed when the cluster is created. `r` and `w`: the default R and W of
-   * requests. `sloppy`: whether stand-ins for unreachable replicas count by default. Default 3, 2, 2 and true.
+   * requests. `sloppy`: whether stand-ins for unreachable replicas count for R and W. Default 3, 2, 2 and true.
    */
   readonly quorum?: {
     readonly n?: number;
@@ -50,11 +50,11 @@ export interface NodeOptions {
     readonly engine?: EngineName;
     /** The data directory, which no other node may use. Default `./denamo-data/PORT`. */
     readonly path?: string;
-    /** When a write counts as durable. Default `always`. */
+    /** When writes are synced to disk. Default `always`: before they are acknowledged. */
     readonly sync?: SyncPolicy;
     /** Whether records survive a restart of the node. Only the engine `memory` allows false. Default true. */
     readonly persist?: boolean;
-    /** Disk space to reserve, so that the node can restart and vote on a full disk. Default 72 MiB; 0: none. */
+    /** Disk space to reserve for restarts and membership changes on a full disk. Default 72 MiB; 0 reserves none. */
     readonly reserveBytes?: number;
   };
   /**

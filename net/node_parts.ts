@@ -21,7 +21,6 @@ import { isLeaving } from "../actors/ring_manager/moves.ts";
 import type { Environment, Listener, Network } from "../actors/runtime/environment.ts";
 import type { ActorSystem, AnyActorSpec } from "../actors/runtime/mod.ts";
 import { processFigures } from "../actors/runtime/real/process.ts";
-import { askAt } from "./ask_at.ts";
 import { http } from "./http/http_actor.ts";
 import { dashboardOf } from "./http/http_options.ts";
 import type { HttpPort } from "./http/http_port.ts";
@@ -31,19 +30,20 @@ import { peers, type PeersProtocol } from "./native/peers.ts";
 import type { NODE_CORES } from "./node_cores.ts";
 import { depart, end, type Life, REMOVED } from "./node_life.ts";
 import type { NodeOptions } from "./node_options.ts";
+import { askAt } from "./operator_requests.ts";
 import type { RequestFigures } from "./request_figures.ts";
 import type { PortProtocol } from "./requests.ts";
 import { redisPort } from "./resp/redis_port.ts";
 import { ControlCodec } from "./wire/control_codec.ts";
 import { identify } from "./wire/greet.ts";
 import { CONTROL } from "./wire/registry.ts";
-import { sealKeysOf } from "./wire/secured.ts";
+import { secureNetworkOf } from "./wire/secured.ts";
 
 /** The version of this release, as in deno.json. */
 export const VERSION = "0.1.0";
 
-/** The objects that the actors of a node share. */
-export interface Materials {
+/** The objects that a node creates before its actors. */
+export interface Prepared {
   readonly settings: Settings;
   readonly env: Environment;
   readonly isSimulated: boolean;
@@ -51,18 +51,22 @@ export interface Materials {
   readonly socket: Listener;
   readonly journal: NodeJournal;
   readonly reserve: Reserve;
+  /** The network, without encryption between members. */
+  readonly openNetwork: Network;
+  readonly resp: NodeOptions["resp"];
+}
+
+/** The objects that the actors of a node share. */
+export interface Materials extends Prepared {
   readonly budget: Budget;
   readonly figures: RequestFigures;
   readonly collection: Collection;
   readonly access: Access;
   readonly life: Life;
   readonly system: ActorSystem;
-  /** Null if no traces are sent. */
+  /** Sends traces to a collector. Null if no collector is configured. */
   readonly traces: TraceExport | null;
   readonly http: HttpPort | null;
-  /** The network without the encryption between members. */
-  readonly openNetwork: Network;
-  readonly resp: NodeOptions["resp"];
   /** The HTTP address that other machines can use without encryption; null if there is none. */
   readonly openHttp: string | null;
 }
@@ -131,15 +135,11 @@ function storesOf(materials: Materials): Pick<NodeParts, "ringManager" | "replic
       open: () => openStore(materials, cores.memory),
       onSuspects: (partitions) => trust.save({ outdated: partitions }),
       refusing: () => life.refusingWrites(),
-      // If this cannot be saved, the node fetches all its data again after its next start, which does no harm.
+      // The node has fetched all missing data. If it cannot save this fact, it fetches the data again after a restart.
       onComplete: () => void trust.save({ missing: "nothing" }).catch(() => {}),
       onIncomplete: () => trust.save({ missing: "any" }),
     },
-    hintStore: {
-      ...common,
-      core: cores.hintStore,
-      open: () => openHintStore(materials, cores.memory),
-    },
+    hintStore: { ...common, core: cores.hintStore, open: () => openHintStore(materials, cores.memory) },
   };
 }
 
@@ -266,7 +266,7 @@ function socketsOf(materials: Materials): Pick<NodeParts, "peers" | "doors"> {
         onPeer: (member) => void system.ref<PeersProtocol>("peers").tell("heard", { node: member }),
         isCurrent: (user) => access.isCurrent(user),
         figures,
-        sealKeys: () => sealKeysOf(env),
+        sealKeys: () => secureNetworkOf(env)?.sealKeys ?? [],
         onOtherCluster: (known) => {
           if (life.ring.members.length === 1) {
             system.ref<OperatorActorProtocol>("operator").tell("courted", { known });
@@ -287,11 +287,12 @@ function socketsOf(materials: Materials): Pick<NodeParts, "peers" | "doors"> {
   };
 }
 
-/** The actors that serve clients at other ports than the native one. */
+/** The actors that serve HTTP and Redis clients. */
 function otherPorts(materials: Materials): readonly AnyActorSpec[] {
   const { settings, env, isSimulated, access, figures, life, openNetwork, http: httpPort, resp } = materials;
   const { nodeId: node, address } = life.facts;
-  const common = { version: VERSION, address, access, figures, sealKeys: () => sealKeysOf(env) };
+  const sealKeys = () => secureNetworkOf(env)?.sealKeys ?? [];
+  const common = { version: VERSION, address, access, figures, sealKeys };
   const ports: AnyActorSpec[] = [];
   if (httpPort !== null) ports.push(http({ ...common, port: httpPort }));
   if (resp !== undefined) {
@@ -323,16 +324,16 @@ function duplicate({ facts }: Life): string {
 }
 
 /**
- * Called when a member knows a start of this node that its journal does not contain. Then the data directory is an
- * older copy: acknowledged writes and votes may be missing. So the node fetches all data from the others, and no longer
- * votes.
+ * Called when a member remembers a start of this node that is missing in this node's journal. Then the data directory
+ * is an older copy, and may lack acknowledged writes and votes on changes of the ring. So the node fetches all data
+ * from the other members, and no longer votes.
  */
 async function onForgotten(
   { env, journal, collection, life, system }: Materials,
   start: ProcessLife,
 ): Promise<void> {
-  // Each start is handled once, unless its number has grown since: then the process of that start has learned that its
-  // own directory is an older copy.
+  // Several members may report the same start: handle it only once. But a process can raise its start number while it
+  // runs. If a later report has a higher number, handle it again, because this node's number must be higher still.
   if (life.trust.knows(start)) return;
   collection.doubt();
   env.log.error("the directory is an older copy: this node fetches all data again, and no longer votes", {
@@ -345,7 +346,7 @@ async function onForgotten(
     system.ref<GossiperProtocol>("gossiper").tell("outlive", { life: journal.life });
     for (const { id } of life.ring.members) system.ref<PeersProtocol>("peers").tell("heard", { node: id });
   } catch (error) {
-    // Until the journal has saved the missing start, members refuse this node, and this function is called again.
+    // Until the missing start is in the journal, members refuse this node, and this function is called again.
     env.log.error("cannot save that the directory is an older copy; trying again", { error: String(error) });
   }
 }

@@ -1,4 +1,4 @@
-/** Sends the requests of people and tools from all ports to the operator, if they are allowed. */
+/** Checks administrative requests from all ports, and sends those that are allowed to the actor `operator`. */
 
 import { mayDo, type User } from "../actors/access/users.ts";
 import type { Failure } from "../actors/coordinator/protocol.ts";
@@ -7,15 +7,18 @@ import { storedKeyOf } from "../actors/objects/stored_key.ts";
 import { narrowed, readable } from "../actors/listing/rights.ts";
 import type { OperatorProtocol } from "../actors/operator/protocol.ts";
 import type { ActorContext } from "../actors/runtime/actor.ts";
-import { AskError, type AskKind, type Body, type Protocol } from "../actors/runtime/protocol.ts";
+import type { Environment } from "../actors/runtime/environment.ts";
+import { AskError, type AskKind, type Body, type Protocol, type Reply } from "../actors/runtime/protocol.ts";
 import { shape, ShapeError } from "../actors/runtime/shape.ts";
+import { Client } from "./client/client.ts";
+import { DenamoError } from "./client/errors.ts";
 import { audit } from "./native/audit.ts";
 import { ADMIN_REQUESTS, isAdminKind } from "./wire/messages/admin.ts";
 import { refusalOf } from "./requests.ts";
 import type { AdminReply } from "./wire/messages/control.ts";
 
 export interface OperatorRequest {
-  /** The host that has sent the request, and the user who has logged in. Null if nobody has to log in. */
+  /** The host that has sent the request, and the user who has logged in. `user` is null if nobody has to log in. */
   readonly sender: { readonly remote: string; readonly user: User | null };
   /** Returns false if a user was changed or removed after logging in. */
   readonly isCurrent: (user: User) => boolean;
@@ -25,14 +28,14 @@ export interface OperatorRequest {
   readonly timeoutMs: number;
 }
 
-/** Sends a checked request. By default it goes to the operator of this node. */
+/** Sends a checked request. By default it goes to the actor `operator` of this node. */
 type Send = <K extends AskKind<OperatorProtocol>>(
   kind: K,
   body: Body<OperatorProtocol, K>,
   timeoutMs: number,
 ) => Promise<AdminReply>;
 
-/** Check a request, send it to the operator, and log it if it changes something. */
+/** Check a request, send it to the actor `operator`, and log it if it changes something. */
 export async function askOperator(
   { log, ref }: Pick<ActorContext<Protocol>, "log" | "ref">,
   { sender: { remote, user }, isCurrent, kind, body, timeoutMs }: OperatorRequest,
@@ -60,7 +63,7 @@ export async function askOperator(
   }
 }
 
-/** A user gets only keys that he may read. */
+/** List keys. A user gets only keys that he may read. */
 async function listKeys(
   user: User | null,
   request: ListRequest,
@@ -92,5 +95,30 @@ async function operate<K extends AskKind<OperatorProtocol>>(
   } catch (error) {
     if (error instanceof AskError) return { ok: false, code: error.code, message: error.message };
     throw error;
+  }
+}
+
+/** Send a request to the actor `operator` of the node at `address`, as a client does; see `OtherNodes.ask`. */
+export async function askAt<K extends AskKind<OperatorProtocol>>(
+  environment: Environment,
+  address: string,
+  kind: K,
+  body: Body<OperatorProtocol, K>,
+  timeoutMs: number,
+) {
+  try {
+    await using client = await Client.connect(address, { environment, discover: false });
+    const reply: Reply<OperatorProtocol, K> = await client.admin(kind, body, { timeoutMs });
+    return { ok: true, reply } as const;
+  } catch (error) {
+    if (!(error instanceof DenamoError)) throw error;
+    const code = error.definite ? "unreachable" : "timeout";
+    // The message of a failed connection names the address already.
+    const message = error.message.replace(/^connect: /, "");
+    return {
+      ok: false,
+      code,
+      message: message.startsWith(address) ? message : `${address}: ${message}`,
+    } as const;
   }
 }

@@ -1,8 +1,8 @@
 import type { GetOutcome } from "../actors/coordinator/protocol.ts";
 
-/** Counts durations in buckets. Those of many nodes can be added up. */
+/** Counts durations in buckets. All nodes have the same buckets, so their counts can be added up. */
 export class Histogram {
-  /** The upper bounds of the buckets, in seconds. The last bucket has none. */
+  /** The upper bounds of the buckets, in seconds. One more bucket counts all longer durations. */
   static readonly BOUNDS_S: readonly number[] = [
     ...[0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05],
     ...[0.1, 0.25, 0.5, 1, 2.5, 5, 10],
@@ -22,10 +22,10 @@ export class Histogram {
 
 /** Counts the requests of a node's clients, for the metrics. */
 export class RequestFigures {
-  /** Finished reads and writes, by their outcome: `ok`, or the code of the failure. */
+  /** The numbers of finished reads and writes for each outcome: `ok`, or the code of a failure. */
   readonly reads: Record<string, number> = { ok: 0 };
   readonly writes: Record<string, number> = { ok: 0 };
-  /** Reads that found several values. */
+  /** The number of reads that found several values, left by concurrent writes. */
   siblings = 0;
   /** How long the coordinator of this node took for each request. */
   readonly durations: Histogram = new Histogram();

@@ -1,11 +1,11 @@
 /**
- * The requests of the clients of the Redis port and the HTTP port: checks them, sends them to the coordinator, and
- * returns their outcomes. The native port has faster code of its own (`native/client_session.ts`).
+ * Checks the requests of clients at the Redis port and the HTTP port, sends them to the coordinator, and returns their
+ * outcomes. The native port has faster code of its own (`native/client_session.ts`).
  *
- * All keys are stored keys. So the same calls read and write keys and items: `storedKeyOf(key)` is the stored key of a
- * client's key, and `itemKeyOf(key, ITEM_TYPES.hash, field)` is that of an item. Only {@link Requests.items} takes the
- * client's key, because it lists the items of that key. Each listed item has at least one value. A write of an item
- * wins over a delete that had not seen it, even if the delete is younger.
+ * A client's key can have items, such as the fields of a hash. Each item is stored under a key of its own. So
+ * {@link Requests.get} and the methods for writes take a stored key: `storedKeyOf(key)` stands for the client's key
+ * itself, and `itemKeyOf(key, ITEM_TYPES.hash, field)` for one of its items. {@link Requests.items} takes the client's
+ * key, and lists its items.
  */
 
 import { mayDo, type Role, type User } from "../actors/access/users.ts";
@@ -31,15 +31,14 @@ import type {
 import { narrowed, readable } from "../actors/listing/rights.ts";
 import { clientKeyOf, storedKeyOf } from "../actors/objects/stored_key.ts";
 import { toHex } from "../actors/runtime/bytes.ts";
-import type { Clock } from "../actors/runtime/environment.ts";
 import { LIMITS } from "../actors/runtime/limits.ts";
 import { AskError, type Ref } from "../actors/runtime/protocol.ts";
 import { definitely } from "./client/errors.ts";
-import { RequestFigures } from "./request_figures.ts";
+import type { RequestFigures } from "./request_figures.ts";
 import { validateKey, validateValue } from "./client/validate.ts";
 import type { ContextSeal } from "./native/context_seal.ts";
 
-export type { GetTerms, PutTerms };
+export type { PutTerms };
 
 /** The messages of every actor that serves clients at a port. */
 export type PortProtocol = OriginProtocol & {
@@ -62,13 +61,13 @@ export function sealedItems(listed: ListedItems | Failure, seal: ContextSeal): L
   return { ...listed, items };
 }
 
-/** Ask the actor `lead` of this node to make a change. Never rejects. */
+/** Ask the actor `lead` to change a value; see `actors/lead/lead.ts`. Never rejects. */
 export async function askLead(
   lead: Ref<LeadProtocol>,
   change: LeadProtocol["change"][0],
 ): Promise<ChangeOutcome> {
   try {
-    // The lead answers in `timeoutMs`, or soon after it.
+    // Wait longer than `change.timeoutMs`, because the actor `lead` may answer a little later.
     return await lead.ask("change", change, { timeoutMs: 2 * change.timeoutMs });
   } catch (error) {
     if (!(error instanceof AskError)) throw error;
@@ -78,13 +77,13 @@ export async function askLead(
   }
 }
 
-/** Ask the actor `key_lister` of this node. Never rejects. */
+/** Send a request to the actor `key_lister` of this node, and return its answer. Never rejects. */
 async function askLister<T>(
   ask: (timeoutMs: number) => Promise<T>,
   request: { readonly timeoutMs: number },
 ): Promise<T | Failure> {
   try {
-    // The lister answers in `request.timeoutMs`, or soon after it.
+    // Wait longer than `request.timeoutMs`, because the actor `key_lister` may answer a little later.
     return await ask(request.timeoutMs + LIMITS.defaultDeadlineMs);
   } catch (error) {
     if (!(error instanceof AskError)) throw error;
@@ -92,49 +91,40 @@ async function askLister<T>(
   }
 }
 
-/** The actor must pass the message `answer` on to `answer`, and call `sweep` from time to time. No request rejects. */
+/** Makes requests for clients. The promises never reject: they resolve to a result or a `Failure`. */
 export class Requests {
   /** The node is stopping, and new requests are refused. */
   isDraining = false;
-  readonly #coordinator: CoordinatorClient;
+  /** The actor that serves the port must pass each `answer` message to this object, and call its `sweep` regularly. */
+  readonly coordinator: CoordinatorClient;
   readonly #lister: Ref<KeyListerProtocol>;
   readonly #lead: Ref<LeadProtocol>;
-  readonly #clock: Pick<Clock, "now">;
   readonly #reads = new JoinedRequests<GetOutcome>();
   readonly #writes = new JoinedRequests<PutOutcome>();
-  readonly #seal: ContextSeal;
-  readonly #figures: RequestFigures;
-  readonly #isPatient: boolean;
 
-  /**
-   * `seal` seals the contexts in answers, and checks those that clients send back. `isPatient`: requests wait for
-   * silent nodes, because the clients would not try another node.
-   */
   constructor(
-    context: ClientContext,
-    seal: ContextSeal,
-    figures: RequestFigures = new RequestFigures(),
-    isPatient = false,
+    readonly context: ClientContext,
+    /** Protects the contexts in answers against forgery, and checks the contexts that clients send back. */
+    readonly seal: ContextSeal,
+    readonly figures: RequestFigures,
+    /** Whether requests wait until their deadline for nodes that do not answer. By default, a request fails earlier. */
+    readonly isPatient = false,
   ) {
-    this.#coordinator = new CoordinatorClient(context, isPatient);
-    this.#isPatient = isPatient;
+    this.coordinator = new CoordinatorClient(context, isPatient);
     this.#lister = context.ref<KeyListerProtocol>("key_lister");
     this.#lead = context.ref<LeadProtocol>("lead");
-    this.#clock = context.environment.clock;
-    this.#seal = seal;
-    this.#figures = figures;
   }
 
-  /** Reads without `terms` may share an answer. */
+  /** Read a key. Concurrent reads of the same key without `terms` may share an answer. */
   async get(user: User | null, key: Uint8Array, terms?: GetTerms): Promise<GetOutcome> {
-    const read = () => this.#coordinator.get(key, terms);
+    const read = () => this.coordinator.get(key, terms);
     const outcome = this.#refusalOf(user, "read", key) ??
       this.#sealed(terms === undefined ? await this.#reads.run(toHex(key), read, true) : await read());
-    this.#figures.count(false, outcome);
+    this.figures.count(false, outcome);
     return outcome;
   }
 
-  /** If `value` is null, the key is deleted. */
+  /** Write a key. If `value` is null, the key is deleted. */
   async put(
     user: User | null,
     key: Uint8Array,
@@ -143,23 +133,23 @@ export class Requests {
   ): Promise<PutOutcome> {
     const outcome = this.#refusalOf(user, "write", key) ?? validateValue(value) ??
       await this.#put(key, value, terms);
-    this.#figures.count(true, outcome);
+    this.figures.count(true, outcome);
     return outcome;
   }
 
   async #put(key: Uint8Array, value: Uint8Array | null, terms: PutTerms): Promise<PutOutcome> {
-    const context = terms.context && this.#seal.open(terms.context);
+    const context = terms.context && this.seal.open(terms.context);
     if (terms.context !== undefined && context === null) {
       return definitely("bad-context", "the context is damaged, or does not come from this cluster");
     }
     return this.#sealed(
       terms.replace
         ? await this.#replace(key, value, terms, false)
-        : await this.#coordinator.put(key, value, { ...terms, context: context ?? null }),
+        : await this.coordinator.put(key, value, { ...terms, context: context ?? null }),
     );
   }
 
-  /** Replace every acknowledged write of a key. If a later call replaces the value at once, it is not written. */
+  /** Replace all acknowledged values of a key. If several calls wait for one key, only the last value is written. */
   async replace(
     user: User | null,
     key: Uint8Array,
@@ -168,23 +158,25 @@ export class Requests {
   ): Promise<{ readonly ok: true } | Failure> {
     const outcome = this.#refusalOf(user, "write", key) ?? validateValue(value) ??
       await this.#replace(key, value, expiry, true);
-    this.#figures.count(true, outcome);
+    this.figures.count(true, outcome);
     return outcome;
   }
 
   #replace(
     key: Uint8Array,
     value: Uint8Array | null,
-    { context: _, ...terms }: PutTerms,
+    terms: PutTerms,
     mayBeJoined: boolean,
   ): Promise<PutOutcome> {
-    const deadline = this.#clock.now() + (terms.timeoutMs ?? LIMITS.defaultDeadlineMs);
-    const write = async () => {
-      const timeoutMs = deadline - this.#clock.now();
+    const { clock } = this.context.environment;
+    const deadline = clock.now() + (terms.timeoutMs ?? LIMITS.defaultDeadlineMs);
+    const write = (): Promise<PutOutcome> => {
+      const timeoutMs = deadline - clock.now();
       if (timeoutMs > 0) {
-        return await this.#coordinator.put(key, value, { ...terms, replace: true, timeoutMs });
+        return this.coordinator.put(key, value, { ...terms, context: null, replace: true, timeoutMs });
       }
-      return definitely("overloaded", "too many writes of this key at the same time; try again");
+      const message = "too many writes of this key at the same time; try again";
+      return Promise.resolve(definitely("overloaded", message));
     };
     return this.#writes.run(toHex(key), write, mayBeJoined);
   }
@@ -196,14 +188,14 @@ export class Requests {
       await askLead(this.#lead, {
         key,
         change,
-        patient: this.#isPatient,
+        patient: this.isPatient,
         timeoutMs: LIMITS.defaultDeadlineMs,
       });
-    this.#figures.count(true, outcome);
+    this.figures.count(true, outcome);
     return outcome;
   }
 
-  /** A user gets only keys that he may read. */
+  /** List keys. A user gets only keys that he may read. */
   async list(user: User | null, request: ListRequest): Promise<Listed | Failure> {
     if (this.isDraining) return definitely("stopping", "this node is stopping");
     const own = narrowed(user, request);
@@ -215,7 +207,7 @@ export class Requests {
     const refusal = this.#refusalOf(user, "read", storedKeyOf(request.key));
     if (refusal !== null) return refusal;
     const listed = await askLister((timeoutMs) => this.#lister.ask("items", request, { timeoutMs }), request);
-    return sealedItems(listed, this.#seal);
+    return sealedItems(listed, this.seal);
   }
 
   async firstItem(user: User | null, request: FirstItemRequest): Promise<FirstItem | Failure> {
@@ -224,24 +216,11 @@ export class Requests {
     return await askLister((timeoutMs) => this.#lister.ask("firstItem", request, { timeoutMs }), request);
   }
 
-  answer(answer: { readonly ticket: number; readonly outcome: GetOutcome | PutOutcome }): void {
-    this.#coordinator.answer(answer);
-  }
-
-  /** The coordinator has crashed, and lost all requests. */
-  abandon(): void {
-    this.#coordinator.abandon();
-  }
-
-  sweep(): void {
-    this.#coordinator.sweep();
-  }
-
   #refusalOf(user: User | null, role: Role, key: Uint8Array): Failure | null {
     return this.isDraining ? definitely("stopping", "this node is stopping") : refusalOf(user, role, key);
   }
 
   #sealed<T extends GetOutcome | PutOutcome>(outcome: T): T {
-    return outcome.ok ? { ...outcome, context: this.#seal.close(outcome.context) } : outcome;
+    return outcome.ok ? { ...outcome, context: this.seal.close(outcome.context) } : outcome;
   }
 }

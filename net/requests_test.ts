@@ -4,6 +4,7 @@ import { decodeUtf8, encodeUtf8 } from "../actors/runtime/bytes.ts";
 import { assertEquals } from "../actors/runtime/testing/assert.ts";
 import { fake } from "../actors/runtime/testing/fake.ts";
 import { ContextSeal } from "./native/context_seal.ts";
+import { RequestFigures } from "./request_figures.ts";
 import { Requests } from "./requests.ts";
 
 /** Create the requests of an actor. `sent` are the requests that the coordinator got. */
@@ -17,20 +18,20 @@ function created() {
     tracer: { begin: () => undefined },
     ref: () => ({ tell }),
   } as unknown as ClientContext;
-  return { requests: new Requests(context, new ContextSeal(() => [])), clock, sent };
+  return { requests: new Requests(context, new ContextSeal(() => []), new RequestFigures()), clock, sent };
 }
 
-Deno.test("writes that replace all others wait for each other, and give up at their deadline", async () => {
+Deno.test("writes that replace all values of a key run one after the other, and fail if they wait until their deadline", async () => {
   const { requests, clock, sent } = created();
   const put = (value: string) =>
     requests.put(null, encodeUtf8("k"), encodeUtf8(value), { replace: true, timeoutMs: 100 });
   const outcomes = [put("1"), put("2"), put("3")];
   await clock.advance(60);
   assertEquals(sent.length, 1);
-  requests.answer({ ticket: sent[0]!.ticket, outcome: { ok: true, context: Uint8Array.of(1) } });
+  requests.coordinator.answer({ ticket: sent[0]!.ticket, outcome: { ok: true, context: Uint8Array.of(1) } });
   await clock.advance(60);
   assertEquals(sent.map(({ value }) => value), [encodeUtf8("1"), encodeUtf8("2")]);
-  requests.answer({ ticket: sent[1]!.ticket, outcome: { ok: true, context: Uint8Array.of(2) } });
+  requests.coordinator.answer({ ticket: sent[1]!.ticket, outcome: { ok: true, context: Uint8Array.of(2) } });
   assertEquals(await Promise.all(outcomes), [
     { ok: true, context: Uint8Array.of(1) },
     { ok: true, context: Uint8Array.of(2) },
@@ -43,7 +44,7 @@ Deno.test("writes that replace all others wait for each other, and give up at th
   ]);
 });
 
-Deno.test("reads that wait for another read of their key share the next answer", async () => {
+Deno.test("while a key is being read, further reads of it wait, and then share one answer", async () => {
   const { requests, clock, sent } = created();
   const get = () => requests.get(null, encodeUtf8("k"));
   const first = get();
@@ -53,7 +54,7 @@ Deno.test("reads that wait for another read of their key share the next answer",
   assertEquals(sent.length, 1);
   const answerWith = async (text: string) => {
     const values = [{ value: encodeUtf8(text), writtenMs: 1, crc32c: 0 }];
-    requests.answer({
+    requests.coordinator.answer({
       ticket: sent.at(-1)!.ticket,
       outcome: { ok: true, values, context: new Uint8Array(0) },
     });

@@ -1,4 +1,4 @@
-/** Keys and values in JSON, which has only text. */
+/** Converts keys and values, which may contain any bytes, to fields of JSON and back. */
 
 import { encodeUtf8 } from "../actors/runtime/bytes.ts";
 

@@ -1,20 +1,17 @@
 /**
  * Cleans a log: frees the space of records that were overwritten or removed.
  *
- * A simple way to clean a log is to write a snapshot of all live records, and then to begin a new log. But writes would
- * have to wait for the snapshot. And after a crash between the two steps, only a manifest could tell whether the
- * snapshot or the old log is valid. Bitcask instead merges the files that have mostly dead records. But then it cannot
- * know when to drop the record of a removal: an older file that was not merged may still have the removed value
- * (bitcask #82 in `tests/FAULTS.md`).
+ * A snapshot of all live records would be simpler, but writes would have to wait for it. Bitcask merges the files that
+ * have mostly dead records. But then it cannot know when to drop the record of a removal: an older file may still have
+ * the removed value (bitcask #82 in `tests/FAULTS.md`).
  *
- * This cleaner always takes the oldest segment. It appends the live records of this segment to the log again, in
- * slices, and removes the segment when the copies are durable. So the last record of a key is always the valid one. The
- * cleaner does not copy removals, because no older segment exists that could still have the removed value.
+ * This cleaner always takes the oldest segment. It appends the live records of this segment to the log again, and
+ * removes the segment when the copies are durable. So the last record of a key is always the valid one. Removals are
+ * not copied, because no older segment can still have the removed value.
  *
- * The disadvantage is that the cleaner also copies segments without dead records. But cleaning begins only when more
- * than half of the log is dead. When the cleaner has gone through the whole log, it has copied at most the live half
- * and freed the other half. So in the long run each byte is written at most twice (Rosenblum and Ousterhout, "The
- * Design and Implementation of a Log-Structured File System", 1992, section 3.4).
+ * The cleaner also copies segments without dead records. But it begins only when more than half of the log is dead. So
+ * in the long run each byte is written at most twice (Rosenblum and Ousterhout, "The Design and Implementation of a
+ * Log-Structured File System", 1992, section 3.4).
  *
  * @module
  */
@@ -25,7 +22,8 @@ import { pause } from "./files.ts";
 import type { Journal } from "./journal/journal.ts";
 import type { JournalOptions } from "./journal/options.ts";
 
-export interface CleanerOptions extends Pick<JournalOptions, "clock" | "log" | "directory" | "sync"> {
+/** The options of an engine that keeps all its records in one journal. */
+export interface CleanerOptions extends JournalOptions {
   /** A log with fewer dead bytes than this is not cleaned. Default `LIMITS.deadBytes`. */
   readonly deadBytes?: number;
   /** Limits how fast the log is cleaned. Default: no limit. */
@@ -38,12 +36,12 @@ export interface Cleanable {
   deadBytes(): number;
   /** The newest segment that may have dead bytes. */
   newestDirty(): number;
-  /** Append the live records of a segment again. Yields the number of copied bytes after about `sliceBytes`. */
+  /** Append the live records of a segment again. After about every `sliceBytes`, yields how many bytes were copied. */
   rewrite(segment: number, sliceBytes: number): Iterable<number>;
-  /** Append a record that changes nothing, so that a new segment begins. */
+  /** Append a record without changes. The cleaner calls this so that the log begins a new segment. */
   beginSegment(): void;
   /** Called after all segments with a lower number than `segment` were removed. */
-  forgetBefore(segment: number): void;
+  forgetBefore?(segment: number): void;
 }
 
 /** After copying this many bytes, the cleaner waits for the disk and lets other work run. */
@@ -51,7 +49,6 @@ const SLICE_BYTES = 256 * 1024;
 /** If {@link Pace} does not allow more work now, the cleaner asks again after this time. */
 const PACE_MS = 10;
 
-/** Cleans one log in the background. */
 export class Cleaner {
   readonly #options: CleanerOptions;
   readonly #journal: Journal;
@@ -67,7 +64,6 @@ export class Cleaner {
     this.#owner = owner;
   }
 
-  /** Whether the log has so many dead bytes that it should be cleaned. */
   get isWorthwhile(): boolean {
     const deadBytes = this.#owner.deadBytes();
     const floor = this.#options.deadBytes ?? LIMITS.deadBytes;
@@ -136,8 +132,7 @@ export class Cleaner {
       this.#journal.seal();
       this.#owner.beginSegment();
     }
-    // The owner reads the segment from its file. So all records of the segment must be written first.
-    if (!this.#journal.isComplete(oldest)) await this.#journal.sync();
+    if (!this.#journal.isComplete(oldest)) await this.#journal.sync(); // the owner reads the segment from its file
     for (const copiedBytes of this.#owner.rewrite(oldest, SLICE_BYTES)) {
       this.#check();
       if (copiedBytes > 0 && this.#options.sync === "always") await this.#journal.sync();
@@ -148,10 +143,10 @@ export class Cleaner {
     // Make the copies of the live records durable before the segment is removed.
     await this.#journal.sync();
     await this.#journal.removeBefore(oldest + 1);
-    this.#owner.forgetBefore(oldest + 1);
+    this.#owner.forgetBefore?.(oldest + 1);
   }
 
   #check(): void {
-    if (this.#isStopped) throw new EngineError("closed", "the engine is closed");
+    if (this.#isStopped) throw new EngineError("closed", "the storage engine is closed");
   }
 }

@@ -79,7 +79,7 @@ for (const name of ["memory", "bitcask"] as const) {
     }
   });
 
-  Deno.test(`${name}: cleaning asks the budget for all bytes that it copies`, async () => {
+  Deno.test(`${name}: all bytes that cleaning copies are counted against the budget for background work`, async () => {
     const world = simulatedWorld(1);
     let spentBytes = 0;
     const pace = { trySpend: (sizeBytes: number) => (spentBytes += sizeBytes) > 0 };

@@ -1,9 +1,8 @@
 /**
  * The interface between the replica store and a storage engine.
  *
- * An engine maps (partition, key) to a record: opaque bytes. It knows nothing of versions, clocks or tombstones. When a
- * client deletes a key, the replica store writes a tombstone, which is a record like any other for the engine. Later
- * the replica store removes the key. `memory`, `bitcask` and `lsm` implement this interface, and one conformance suite
+ * An engine maps (partition, key) to a record: opaque bytes. It knows nothing of versions or clocks, and a tombstone is
+ * a record like any other. `memory`, `bitcask` and `lsm` implement this interface, and one conformance suite
  * (`storage/testing/`) checks all of them.
  *
  * @module
@@ -27,11 +26,11 @@ export function checkChanges(changes: readonly Change[]): void {
       throw new RangeError(`a key has 1 to ${LIMITS.storedKeyBytes} bytes, not ${key.length}`);
     }
     if (!Number.isInteger(partition) || partition < 0 || partition >= LIMITS.partitions) {
-      throw new RangeError(`no partition ${partition}`);
+      throw new RangeError(`a partition must be 0 to ${LIMITS.partitions - 1}, not ${partition}`);
     }
     sizeBytes += key.length + (record?.length ?? 0);
   }
-  if (sizeBytes > LIMITS.batchBytes) throw new RangeError(`a batch has at most ${LIMITS.batchBytes} bytes`);
+  if (sizeBytes > LIMITS.batchBytes) throw new RangeError(`one write has at most ${LIMITS.batchBytes} bytes`);
 }
 
 /** A key and its record, as a scan returns them. Do not change them. */
@@ -49,12 +48,11 @@ export interface ScanOptions {
   readonly limit: number;
   /** Largest size of a page: its keys and records together. The first entry is returned even if it is larger. */
   readonly limitBytes: number;
-  /** Called for each damaged place. The scan then leaves out the keys that it may affect. Default: the scan fails. */
+  /** Called for damage in a file. The scan then leaves out the keys that may be affected. Default: the scan fails. */
   readonly onDamaged?: (error: EngineError) => void;
 }
 
 export interface ScanPage {
-  /** In the order of their keys. */
   readonly entries: readonly Entry[];
   /** Whether this is the last page: the partition has no keys after it. */
   readonly done: boolean;
@@ -84,7 +82,7 @@ export interface EngineStats {
   readonly refusing: string | null;
 }
 
-/** One damaged place in a file. It was found when the store was opened, or by {@link Engine.verify}. */
+/** One damaged part of a file. It was found when the store was opened, or by {@link Engine.verify}. */
 export interface Damage {
   /**
    * `torn-tail`: the end of a log is damaged. Probably a crash has interrupted a write that was not acknowledged yet.
@@ -94,7 +92,6 @@ export interface Damage {
   readonly kind: "torn-tail" | "corrupt" | "rebuilt";
   readonly path: string;
   readonly offset: number;
-  /** A description of the damage for logs and error messages. */
   readonly detail: string;
 }
 
@@ -130,7 +127,7 @@ export class EngineError extends Error {
   }
 }
 
-/** Whether the engine recovers from this error by itself. It makes the changes in memory durable as soon as it can. */
+/** Whether this error is temporary (`full` or `exhausted`). The engine then recovers from it by itself. */
 export function passes(error: unknown): error is EngineError & { readonly code: "full" | "exhausted" } {
   return error instanceof EngineError && (error.code === "full" || error.code === "exhausted");
 }
@@ -155,8 +152,8 @@ export interface Pace {
 export interface Engine {
   /**
    * The store's id: 16 random bytes as 32 hex digits. Null if the engine keeps nothing on disk. The store gets a new id
-   * if durable data is damaged when it is opened. So a caller that remembers the old id notices that files are missing,
-   * replaced or damaged. The same step removes the damage, so that a crash cannot hide the loss.
+   * if durable data is damaged when it is opened. So a caller that knows the old id notices missing, replaced or
+   * damaged files.
    */
   readonly storeId: string | null;
   /**
@@ -171,12 +168,8 @@ export interface Engine {
    * @throws {RangeError} if the changes of one call add up to more than `LIMITS.batchBytes`
    */
   write(changes: readonly Change[]): Promise<void>;
-  /**
-   * Returns null if the key has no record. Returns a promise only if the engine has to wait for a disk.
-   *
-   * @throws {EngineError} `corrupt` or `io` if the key has a record that cannot be read
-   */
-  get(partition: number, key: Uint8Array): Uint8Array | null | Promise<Uint8Array | null>;
+  /** Returns null if the key has no record. @throws {EngineError} `corrupt` or `io` if its record cannot be read */
+  get(partition: number, key: Uint8Array): Uint8Array | null;
   /**
    * Return one page of a partition, in key order. The page shows the state at a single moment. To get the next page,
    * pass the last key of this page as `after`.
@@ -195,22 +188,17 @@ export interface Engine {
   stats(): EngineStats;
   /** Read the whole store and return the damage in it. `onProgress` is called with the finished fraction, 0 to 1. */
   verify(onProgress?: (fraction: number) => void): Promise<readonly Damage[]>;
-  /**
-   * Remove all dead bytes that can be removed. `onProgress` is called with the finished fraction, 0 to 1.
-   *
-   * @throws {EngineError} rejects if compaction cannot continue; no data is lost then
-   */
+  /** Free the disk space that no live key needs, as far as possible. Rejects if this fails; no data is lost then. */
   compact(onProgress?: (fraction: number) => void): Promise<void>;
   /** The partitions that have data in damaged files. {@link Engine.mend} rewrites these files. */
   damaged?(): readonly number[];
   /**
-   * Replace damaged files by new ones, which have all records that can still be read.
+   * Replace damaged files by new ones, which have all records that can still be read. Engines without this method do
+   * not need it: the next write of a key replaces its damaged record.
    *
-   * The records that cannot be read are lost. {@link Engine.get} may then return an older record of the same key, even
-   * if the key was removed. So before the engine replaces the files, it calls `onLoss` with the partitions that lose
+   * Records that cannot be read are lost. {@link Engine.get} may then return an older record of the same key, even if
+   * the key was removed. So before the engine replaces the files, it calls `onLoss` with the partitions that lose
    * records. If `onLoss` resolves to false, nothing is changed.
-   *
-   * Other engines do not need this method: the next write of a key replaces its damaged record.
    */
   mend?(onLoss: (partitions: readonly number[]) => Promise<boolean>): Promise<void>;
   /**
@@ -222,7 +210,7 @@ export interface Engine {
    * @throws {EngineError} rejects if the copy cannot be made; the unfinished copy is removed
    */
   copyTo(directory: string, onProgress?: (fraction: number) => void): Promise<void>;
-  /** Damage that was cut out, skipped or repaired when the store was opened; empty after a clean open. */
+  /** Damage that was removed, skipped or repaired when the store was opened; empty after a clean open. */
   readonly damageAtOpen: readonly Damage[];
   /**
    * Sync all writes, then close the files and release the lock. Rejects if some applied changes could not be made

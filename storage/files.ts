@@ -4,13 +4,7 @@
  * @module
  */
 
-import {
-  type Clock,
-  type Disk,
-  DiskError,
-  type DiskErrorCode,
-  type DiskFile,
-} from "../actors/runtime/environment.ts";
+import { type Clock, type Disk, DiskError, type DiskFile } from "../actors/runtime/environment.ts";
 import { EngineError, type EngineErrorCode, passes } from "./engine.ts";
 
 const DAMAGED_SUFFIX = ".damaged";
@@ -20,7 +14,7 @@ export function writeAll(file: DiskFile, pieces: readonly Uint8Array[], position
   for (const piece of pieces) {
     for (let done = 0; done < piece.length;) {
       const count = file.write(done === 0 ? piece : piece.subarray(done), position);
-      if (count === 0) throw new DiskError("no-space", file.path, "the disk takes no more bytes");
+      if (count === 0) throw new DiskError("no-space", file.path, "the disk is full");
       done += count;
       position += count;
     }
@@ -38,7 +32,7 @@ export async function makeDurableDirectory(disk: Disk, directory: string): Promi
     try {
       await disk.syncDirectory(path);
     } catch (error) {
-      // Another user has created the directory, so it need not be synced here.
+      // The directory belongs to another user. This program has not created it, so it needs no sync.
       if (error instanceof DiskError && error.code === "denied") return;
       throw error;
     }
@@ -71,11 +65,11 @@ export function wasDamaged(disk: Disk, path: string): boolean {
 export function checkFormat(path: string, format: number, known: number): void {
   if (format <= known) return;
   const detail = `${path} has format ${format}, this release reads ${known}`;
-  throw new EngineError("newer", `${detail}: it was written by a newer one; nothing was changed`);
+  throw new EngineError("newer", `${detail}: it was written by a newer release; nothing was changed`);
 }
 
 /** Maps codes of disk errors to codes of engine errors. All other disk errors become `io`. */
-const CODES: Partial<Record<DiskErrorCode, EngineErrorCode>> = {
+const CODES: Partial<Record<DiskError["code"], EngineErrorCode>> = {
   "locked": "locked",
   "no-space": "full",
   "exhausted": "exhausted",
@@ -86,16 +80,13 @@ export function isExhausted(error: unknown): boolean {
   return error instanceof DiskError && error.code === "exhausted";
 }
 
-/** Other errors than a {@link DiskError} are returned unchanged. */
+/** Converts a {@link DiskError} to an {@link EngineError}. Other errors are returned unchanged. */
 export function asEngineError(error: unknown): unknown {
   if (!(error instanceof DiskError)) return error;
   return new EngineError(CODES[error.code] ?? "io", error.message);
 }
 
-/**
- * Like {@link asEngineError}, for a failed write. If the engine cannot recover by itself, the code is `poisoned`,
- * because nobody knows what the file contains. The message begins with the code, for `EngineStats.refusing`.
- */
+/** Converts the error of a failed write to an {@link EngineError}: `full` or `exhausted`, and otherwise `poisoned`. */
 export function asWriteError(error: unknown): unknown {
   if (!(error instanceof DiskError)) return error;
   const failure = asEngineError(error);

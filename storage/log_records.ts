@@ -1,6 +1,5 @@
 /**
- * The records that engines write to their logs: changes, dropped partitions, and the id of the store. The grammar is in
- * `storage/FORMAT.md`.
+ * The records that engines write to their logs. `storage/FORMAT.md` has their grammar.
  *
  * @module
  */
@@ -8,34 +7,35 @@
 import { putU16, putU32, u16At, u32At } from "../actors/runtime/bytes.ts";
 import type { Change } from "./engine.ts";
 import type { Journal } from "./journal/journal.ts";
-import type { JournalRecord } from "./journal/options.ts";
+import type { JournalOptions, JournalRecord, LossRecord } from "./journal/options.ts";
 import { LARGE_BYTES } from "./keys/arena.ts";
+import type { KeyIndex } from "./keys/key_index.ts";
 
 /** Type of a record with changes that belong together. After a crash, either all of them are replayed or none. */
 export const CHANGES_RECORD = 1;
-/** Type of a record that removes all keys of a partition. */
 export const DROP_RECORD = 2;
-/** Type of a record with the id of the store. */
 export const STORE_ID_RECORD = 3;
 
 export const STORE_ID_BYTES = 16;
-/** Size of a change without its key and its record. */
 export const CHANGE_HEADER_BYTES = 8;
 /** If a change removes its key, the header has this value instead of the length of the record. */
 export const REMOVED = 0xffffffff;
 
-/** Memory for the headers of changes. It can be reused at once, because `Journal.append` copies short parts. */
+/** Buffers for the headers of changes. Later calls reuse them, because `Journal.append` copies the bytes. */
 const HEADERS: Uint8Array[] = [];
 
-/** Returns the payload of a {@link CHANGES_RECORD} in parts. The headers are valid until the next call. */
+const NOTHING = new Uint8Array(0);
+
+/** Returns the payload of a {@link CHANGES_RECORD} in parts. They are valid until the next call. */
 export function encodeChanges(changes: readonly Change[]): Uint8Array[] {
-  const parts: Uint8Array[] = [];
+  const parts = new Array<Uint8Array>(3 * changes.length);
   for (let i = 0; i < changes.length; i++) {
-    const { key, record } = changes[i]!;
+    const change = changes[i]!;
     const header = HEADERS[i] ??= new Uint8Array(CHANGE_HEADER_BYTES);
-    putChangeHeader(header, 0, changes[i]!);
-    parts.push(header, key);
-    if (record !== null) parts.push(record);
+    putChangeHeader(header, 0, change);
+    parts[3 * i] = header;
+    parts[3 * i + 1] = change.key;
+    parts[3 * i + 2] = change.record ?? NOTHING;
   }
   return parts;
 }
@@ -45,7 +45,7 @@ export function putChangeHeader(bytes: Uint8Array, at: number, { partition, key,
   putU32(bytes, putU16(bytes, putU16(bytes, at, partition), key.length), recordBytes);
 }
 
-/** Decode the change at `payload[at]`. Its key and record are views. Returns null if the payload ends before `end`. */
+/** Decode the change at `payload[at]` without copying its key and record. Returns null if the change is incomplete. */
 export function changeAt(payload: Uint8Array, at: number): Change & { readonly end: number } | null {
   const keyAt = at + CHANGE_HEADER_BYTES;
   if (keyAt > payload.length) return null;
@@ -61,14 +61,12 @@ export function encodeDrop(partition: number): Uint8Array {
   return Uint8Array.of(partition >>> 8, partition);
 }
 
-/** Calls `apply` or `drop` for what a record contains. Returns false, and calls neither, if the record is invalid. */
-export function replayRecord(
-  { type, payload }: Pick<JournalRecord, "type" | "payload">,
-  apply: (change: Change) => void,
-  drop: (partition: number) => void,
-): boolean {
+type ReplayedKeys = Pick<KeyIndex, "apply" | "drop">;
+
+/** Apply the changes of a record to `keys`. Returns false, and changes nothing, if the record is invalid. */
+export function replayRecord({ type, payload, segment }: JournalRecord, keys: ReplayedKeys): boolean {
   if (type === DROP_RECORD && payload.length === 2) {
-    drop(u16At(payload, 0));
+    keys.drop(u16At(payload, 0));
     return true;
   }
   if (type !== CHANGES_RECORD) return false;
@@ -82,7 +80,7 @@ export function replayRecord(
   for (const { partition, key, record } of changes) {
     // The arena keeps a large record by reference, but the payload is valid only during this call.
     const isLarge = record !== null && record.length >= LARGE_BYTES;
-    apply({ partition, key, record: isLarge ? record.slice() : record });
+    keys.apply({ partition, key, record: isLarge ? record.slice() : record }, segment);
   }
   return true;
 }
@@ -90,16 +88,16 @@ export function replayRecord(
 /** The id of a store; see `Engine.storeId`. */
 export interface StoreId {
   readonly bytes: Uint8Array;
-  /** The newest segment of the log that has the id. */
+  /** The newest segment of the log that has a record of the id. */
   readonly segment: number;
+}
+
+/** Returns a journal record that gives the store a new random id. */
+export function newStoreId({ random }: Pick<JournalOptions, "random">): LossRecord {
+  return { type: STORE_ID_RECORD, payload: random.bytes(STORE_ID_BYTES) };
 }
 
 export function appendStoreId(journal: Journal, bytes: Uint8Array): StoreId {
   journal.append(STORE_ID_RECORD, [bytes]);
   return { bytes, segment: journal.segment };
-}
-
-/** Decode the payload of a {@link STORE_ID_RECORD}. Returns null if the payload is not an id. */
-export function decodeStoreId(payload: Uint8Array): Uint8Array | null {
-  return payload.length === STORE_ID_BYTES ? payload.slice() : null;
 }

@@ -6,19 +6,13 @@
 
 import { StillDisk } from "../actors/runtime/still_disk.ts";
 import { openBitcaskEngine } from "./bitcask/engine.ts";
-import type { Engine, Pace } from "./engine.ts";
+import type { Engine } from "./engine.ts";
 import type { EngineName } from "./engines.ts";
-import type { JournalOptions } from "./journal/options.ts";
 import { openLsmEngine } from "./lsm/engine.ts";
-import { openMemoryEngine } from "./memory/engine.ts";
+import { type MemoryEngineOptions, openMemoryEngine } from "./memory/engine.ts";
 
-/** Options of {@link openEngine}. */
-export interface OpenEngineOptions extends JournalOptions {
-  /** False: keep nothing on disk. Only the memory engine supports this. Default true. */
-  readonly persist?: boolean;
-  /** Limits how fast the engine rewrites its files. Default: no limit. */
-  readonly pace?: Pace;
-}
+/** Options of {@link openEngine}. Only the memory engine uses `persist`. */
+export type OpenEngineOptions = MemoryEngineOptions;
 
 const OPEN: Readonly<Record<EngineName, (options: OpenEngineOptions) => Promise<Engine>>> = {
   memory: openMemoryEngine,
@@ -56,10 +50,7 @@ export function openEngine(engine: EngineName, options: OpenEngineOptions): Prom
   return OPEN[engine](options);
 }
 
-/**
- * Open a store only to read it. Nothing on the disk changes: damage is repaired only in memory, and no files are
- * cleaned or deleted. This takes the lock of the store.
- */
+/** Open a store only to read it. Nothing on the disk changes: damage is repaired only in memory. Locks the store. */
 export function lookInto(engine: EngineName, options: OpenEngineOptions): Promise<Engine> {
   return openEngine(engine, { ...options, ...IDLE[engine], disk: new StillDisk(options.disk) });
 }

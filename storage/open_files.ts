@@ -13,12 +13,12 @@ import { isExhausted } from "./files.ts";
 export class OpenFiles {
   readonly #disk: Disk;
   readonly #pathOf: (number: number) => string;
+  /** The limit of open files. */
   readonly #most: number;
-  /** Maps numbers to open files. The first entry is the least recently used file. */
+  /** Maps the number of each open file to the file. The first entry is the least recently used file. */
   readonly #open = new Map<number, DiskFile>();
   #isClosed = false;
 
-  /** @param most the limit of open files */
   constructor(disk: Disk, pathOf: (number: number) => string, most: number) {
     this.#disk = disk;
     this.#pathOf = pathOf;
@@ -44,7 +44,7 @@ export class OpenFiles {
 
   /** Open a file. If no file descriptor is left, close another file and try again. */
   #openFile(number: number): DiskFile {
-    if (this.#isClosed) throw new EngineError("closed", "the engine is closed");
+    if (this.#isClosed) throw new EngineError("closed", "the storage engine is closed");
     if (this.#open.size >= this.#most) this.#closeFirst();
     for (;;) {
       try {

@@ -27,18 +27,18 @@ const CHECKS = "storage/testing/";
 /** Bugs of similar systems. For each of them, a test plants the bug and must notice it. */
 export const ANCESTORS: readonly (readonly [bug: string, test: string, path: string])[] = [
   [
-    "A replica that forgot its counter mints dots that others have seen (Riak, kv679)",
+    "A replica that forgot its counter gives new writes the version ids of old ones (Riak, kv679)",
     "a store that has lost its counter uses its old actor id again",
     "tests/sim/planted/versions.ts",
   ],
   [
-    "A tombstone that was forgotten comes back by handoff and eats a new value (Riak, doomstone)",
+    "A late tombstone that comes back by handoff deletes a new value (Riak, doomstone)",
     "writes from before a tombstone collection are accepted",
     "tests/sim/planted/collection.ts",
   ],
   [
     "A merge drops a tombstone while an older file holds the value (bitcask #82)",
-    "planted: a merge that drops a removal while an older segment holds the value is caught",
+    "planted bug is caught: cleaning drops the record of a removal while an older segment holds the removed value",
     "tests/long/bitcask_faults_test.ts",
   ],
   [

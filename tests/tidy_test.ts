@@ -52,7 +52,6 @@ const PURE = new Set([
     "byte_writer",
     "shape",
     "slab",
-    "traced",
   ]
     .map((name) => `actors/runtime/${name}.ts`),
   ...["command", "completions", "config", "flags", "kinds", "paint"].map((name) => `cli/${name}.ts`),

@@ -17,7 +17,7 @@ import { decodeUsers, encodeUsers, mergeUsers, MOST_USERS, type User, type Users
 export interface Passwords {
   /** Returns the salted hash that is stored instead of a password. */
   verifierOf(password: string): string;
-  /** An empty `verifier` matches no password. */
+  /** Whether a password has the hash `verifier`. An empty hash matches no password. */
   isRight(password: string, verifier: string): boolean;
 }
 
@@ -29,21 +29,19 @@ export interface AccessOptions {
   /** Resolves to true once the table is durable, and to false if the disk does not accept it. */
   readonly save: (users: Uint8Array) => Promise<boolean>;
   readonly passwords: Passwords;
-  /** See {@link AccessStatus.authority}. */
+  /** The certificate of the authority that signs the nodes' certificates, as PEM text. Null if there is none. */
   readonly authority: () => string | null;
 }
 
 export class Access {
-  readonly options: AccessOptions;
   users: Users;
   bytes: Uint8Array;
-  /** A checksum of the table, to compare it with the tables of other members. */
+  /** A checksum of the table of users, to compare it with the tables of other members. */
   digest: number;
   /** Maps each other member to the last time when it had the same table as this node. */
-  readonly #agreedMs = new Map<NodeId, number>();
+  readonly agreedMs = new Map<NodeId, number>();
 
-  constructor(options: AccessOptions) {
-    this.options = options;
+  constructor(readonly options: AccessOptions) {
     this.users = options.saved === null ? new Map() : decodeUsers(options.saved);
     this.bytes = encodeUsers(this.users);
     this.digest = crc32c(this.bytes);
@@ -71,14 +69,10 @@ export class Access {
     return this.users.get(user.name) === user;
   }
 
-  onAgreed(id: NodeId, nowMs: number): void {
-    this.#agreedMs.set(id, nowMs);
-  }
-
   describe(nowMs: number): AccessStatus {
     const { node, members, authority } = this.options;
     const ages = members()
-      .map((id) => id === node ? 0 : nowMs - (this.#agreedMs.get(id) ?? -Infinity))
+      .map((id) => id === node ? 0 : nowMs - (this.agreedMs.get(id) ?? -Infinity))
       .sort((a, b) => a - b);
     const ageMs = ages[Math.floor(ages.length / 2)] ?? 0;
     const users = [...this.users.values()].flatMap(({ name, role, prefixes }) =>
@@ -123,7 +117,7 @@ class Exchange {
     const read = await this.#ofMembers((member) => member.ask("read", { digest: null }, ASK));
     if (read.shortage !== null) return refused("unreachable", `${read.shortage}: nothing was changed`);
     let users = this.table.users;
-    for (const answer of read.answers.values()) users = mergeUsers(users, decodeUsers(answer.users!));
+    for (const answer of read.answers) users = mergeUsers(users, decodeUsers(answer.users!));
     const old = users.get(name);
     const isKnown = old !== undefined && old.role !== null;
     if (rights === null && !isKnown) return refused("unknown", `there is no user ${name}`);
@@ -156,24 +150,20 @@ class Exchange {
     return { ok: false, code: "unreachable", message, definite: false };
   }
 
-  /** Ask all members, including this node. `shortage` is null if a majority has answered. */
+  /** Call `ask` for all members, this node included. If no majority has answered, `shortage` in the result says so. */
   async #ofMembers<T>(ask: (member: ReturnType<typeof this.member>) => Promise<T | null>) {
     const ids = this.table.options.members();
-    const answers = new Map<NodeId, T>();
-    await Promise.all(ids.map(async (id) => {
-      const answer = await ask(this.member(id)).catch((): null => null);
-      if (answer !== null) answers.set(id, answer);
-    }));
-    const isEnough = answers.size > ids.length / 2;
-    const shortage = `only ${answers.size} of ${ids.length} members answered, but a majority is needed`;
-    return { answers, shortage: isEnough ? null : shortage };
+    const all = await Promise.all(ids.map((id) => ask(this.member(id)).catch((): null => null)));
+    const answers = all.filter((answer) => answer !== null);
+    const shortage = `only ${answers.length} of ${ids.length} members answered, but a majority is needed`;
+    return { answers, shortage: answers.length > ids.length / 2 ? null : shortage };
   }
 
   member(node: NodeId) {
     return this.context.ref<AccessProtocol>({ node, actor: "access" });
   }
 
-  /** Set the timer for the next comparison of tables. Without users, there is nothing to compare. */
+  /** Set the timer to compare the table of users with other members again, unless the table is empty. */
   compareLater(): void {
     if (this.#isWaiting || this.table.users.size === 0) return;
     this.#isWaiting = true;
@@ -187,13 +177,13 @@ class Exchange {
     this.#next = this.#next + FANOUT < others.length ? this.#next + FANOUT : 0;
     await Promise.all(some.map(async (id) => {
       const isSame = await this.#compareWith(id).catch(() => false);
-      if (isSame) this.table.onAgreed(id, this.context.environment.clock.now());
+      if (isSame) this.table.agreedMs.set(id, this.context.environment.clock.now());
     }));
     this.#isWaiting = false;
     this.compareLater();
   }
 
-  /** Exchange newer records with a member. Resolves to true if both tables are now the same. */
+  /** Exchange newer user records with a member. Resolves to true if both tables of users are now the same. */
   async #compareWith(id: NodeId): Promise<boolean> {
     const { users: bytes } = await this.member(id).ask("read", { digest: this.table.digest }, ASK);
     if (bytes === null) return true;

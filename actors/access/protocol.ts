@@ -3,9 +3,9 @@ import type { Role, User } from "./users.ts";
 /** Adds or removes a user, or sets a new password. */
 export type UserChange = {
   readonly name: string;
-  /** The rights of a new user. Null changes a user who exists: sets a new password, or removes the user. */
+  /** The rights of a new user. Null if the change is for an existing user. */
   readonly rights: { readonly role: Role; readonly prefixes: readonly string[] } | null;
-  /** At least 24 random characters. Null removes the user. */
+  /** The new password: at least 24 random characters. Null removes the user. */
   readonly password: string | null;
 };
 
@@ -14,22 +14,22 @@ export type UserOutcome =
   | { readonly ok: true }
   | { readonly ok: false; readonly code: string; readonly message: string; readonly definite: boolean };
 
-/** The users, and how old this node's table may be. */
+/** The cluster's users, as this node knows them. */
 export type AccessStatus = {
   readonly users: readonly Pick<User, "name" | "role" | "prefixes">[];
-  /** This node's table may lack changes that are younger than this. Null: not compared with a majority yet. */
+  /** How long ago a majority of the members was last known to have the same table. Null if it never was. */
   readonly ageMs: number | null;
-  /** The certificate by which users recognize the nodes, as PEM text. Null if the cluster has no secret. */
+  /** The certificate of the authority that signs the nodes' certificates, as PEM text. Null if there is none. */
   readonly authority: string | null;
 };
 
 /** Tables of users are sent as `encodeUsers` encodes them. */
 export type AccessProtocol = {
-  /** Read this member's table. The answer is null if the table has the checksum `digest`. */
+  /** Return this member's table, or null if its checksum is `digest`: then the sender has the same table. */
   read: [{ readonly digest: number | null }, { readonly users: Uint8Array | null }];
-  /** Merge newer records into this member's table. The answer says whether they are durable. */
+  /** Merge newer records into this member's table. `isSaved` says whether the merged table is durable. */
   write: [{ readonly users: Uint8Array }, { readonly isSaved: boolean }];
   change: [UserChange, UserOutcome];
-  /** Compare the table with those of other members. Sent by the actor's own timer. */
+  /** Compare the table of users with those of other members. Sent by the actor's own timer. */
   compare: [Record<never, never>, void];
 };

@@ -1,8 +1,8 @@
 /**
- * The users of a cluster and their rights. Pure.
+ * The users of a cluster and their rights. Pure functions.
  *
- * When two tables are merged, the newer record of each user wins. A removed user keeps a record. Otherwise an older
- * record from another member would bring the user back.
+ * Every member has a table of all users. When two tables are merged, the newer record of each user wins. A removed user
+ * keeps a record. Otherwise an older record from another member would bring the user back.
  */
 
 import { encodeUtf8 } from "../runtime/bytes.ts";
@@ -47,7 +47,7 @@ const USER = record({
 });
 const TABLE = list(USER, 2 * MOST_USERS); // two members may add users at the same time, and the merged table must fit
 
-/** Returns `known` itself if `more` has no newer record. */
+/** Merges two tables of users. Returns `known` itself if `more` has no newer record. */
 export function mergeUsers(known: Users, more: Users): Users {
   const newer = more.values().filter((user) => isNewer(user, known.get(user.name))).toArray();
   return newer.length === 0 ? known : new Map([...known, ...newer.map((user) => [user.name, user] as const)]);
@@ -58,7 +58,7 @@ function isNewer(user: User, than: User | undefined): boolean {
   return user.stamp > than.stamp;
 }
 
-/** Whether a user may do something that needs the role `needed`, with `key` if it concerns a key. */
+/** Whether a user has at least the role `needed`, and may use `key`. Without `key`, all keys must be allowed. */
 export function mayDo({ role, prefixes }: User, needed: Role, key?: Uint8Array): boolean {
   if (role === null || ROLES.indexOf(role) < ROLES.indexOf(needed)) return false;
   if (prefixes.length === 0) return true;
@@ -68,10 +68,10 @@ export function mayDo({ role, prefixes }: User, needed: Role, key?: Uint8Array):
   });
 }
 
-/** Equal tables have equal bytes. */
+/** Encodes equal tables as equal bytes, so that members can compare checksums. */
 export function encodeUsers(users: Users): Uint8Array {
   const sorted = [...users.values()].sort((a, b) => a.name < b.name ? -1 : 1);
-  return encodeMsgpack(sorted.map((user) => shape(USER, user))); // the shape puts the fields in order
+  return encodeMsgpack(sorted.map((user) => shape(USER, user))); // `shape` puts the fields in a fixed order
 }
 
 export function decodeUsers(bytes: Uint8Array): Users {

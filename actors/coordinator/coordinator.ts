@@ -6,13 +6,11 @@
  * it has succeeded. The actor here keeps the table of requests under way, gives each request a number (its ticket),
  * passes messages between requests and replicas, and ends requests whose deadline has passed. It never waits: answers
  * arrive as messages, and each request is a state machine (as in Dynamo, section 6.4).
- *
- * @module
  */
 
 import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
 import { crc32c } from "../runtime/crc32c.ts";
-import type { Handlers } from "../runtime/protocol.ts";
+import type { Handlers, Ref } from "../runtime/protocol.ts";
 import { LIMITS } from "../runtime/limits.ts";
 import { Recent } from "../runtime/recent.ts";
 import type { ReadAnswer, WriteAnswer } from "../replica_store/protocol.ts";
@@ -28,7 +26,6 @@ import { Nodes } from "./nodes.ts";
 import { GetUnderWay } from "./get_request.ts";
 import type { ReadTerms } from "./key_read.ts";
 import { PutUnderWay } from "./put_request.ts";
-import { Replies } from "./replies.ts";
 import type { GossiperProtocol } from "../gossiper/protocol.ts";
 import type { Liveness } from "../gossiper/rumour.ts";
 import type {
@@ -37,34 +34,27 @@ import type {
   FailureCode,
   GetOutcome,
   GetRequest,
+  OriginProtocol,
   PutOutcome,
   PutRequest,
 } from "./protocol.ts";
 
-/** The options of the coordinator. */
 export interface CoordinatorOptions {
   readonly node: NodeId;
-  /** R, W, and whether stand-ins may count, for requests that do not specify them. The ring defines N. */
+  /** The default R and W, and whether quorums are sloppy by default. The ring defines N. */
   readonly quorum: { readonly r: number; readonly w: number; readonly sloppy: boolean };
   readonly conflicts: ConflictPolicy;
   /** The time that the members agree on, in milliseconds since the Unix epoch; null while it is unknown. */
   readonly wallMs: () => number | null;
-  /**
-   * Called when the number of reachable members may have changed. `needed` is the smaller of R and W: if fewer
-   * members can be reached, this node can serve neither reads nor writes.
-   */
+  /** Called when the number of reachable members changes. Below `needed`, this node can neither read nor write keys. */
   readonly onReach: (reached: number, needed: number) => void;
   /**
-   * Tells the last sealed round of tombstone collection (`collection.ts`). An object with the stamp of an earlier round
-   * may be older than a collected tombstone.
+   * `sealed` is a round of tombstone collection. This node refuses objects that were read or created in earlier rounds:
+   * they may be older than a collected tombstone, and could bring the deleted value back.
    */
   readonly collection: Pick<Collection, "sealed">;
-  /**
-   * The budget for background work. The coordinator reports the latency of each request to it, and asks it before each
-   * read repair.
-   */
+  /** The budget for background work, such as read repair. It gets smaller when client requests take too long. */
   readonly budget: Pick<Budget, "observe" | "trySpend">;
-  /** The decisions of the coordinator that are pure functions. A test plants a bug by replacing one of them. */
   readonly core: CoordinatorCore;
 }
 
@@ -73,7 +63,8 @@ const SWEEP_MS = 50;
 /** If the check of the deadlines is late by more than this, the process was suspended or busy. */
 const HELD_UP_MS = 200;
 
-/** Describes the actor `coordinator` for the supervisor. */
+const STORED: WriteAnswer = { ok: true };
+
 export function coordinator(options: CoordinatorOptions): ActorSpec<CoordinatorProtocol> {
   let isRestart = false;
   return {
@@ -97,7 +88,6 @@ export function coordinator(options: CoordinatorOptions): ActorSpec<CoordinatorP
   };
 }
 
-/** The message that tells the listener that the coordinator has lost its requests. */
 type ListenerProtocol = { abandoned: [Record<never, never>, void] };
 
 type UnderWay = GetUnderWay | PutUnderWay | DeliveryUnderWay;
@@ -105,12 +95,13 @@ type UnderWay = GetUnderWay | PutUnderWay | DeliveryUnderWay;
 /** The state of the actor `coordinator`. The requests under way call its public methods. */
 export class Coordinator {
   readonly nodes: Nodes;
-  readonly #context: ActorContext<CoordinatorProtocol>;
-  readonly #replies: Replies;
+  readonly #counts = { gets: 0, puts: 0, failures: {} as Record<string, number> };
+  /** The actor that got the last outcome. It is cached, because it usually gets the next outcome, too. */
+  #receiver: Ref<OriginProtocol> | null = null;
   readonly #underWay = new Map<number, UnderWay>();
   /** Reads whose clients have their answer, oldest first. They only wait for slow replicas, to repair them. */
   readonly #lingering = new Set<GetUnderWay>();
-  /** Maps the request ids of recent forwarded writes to their tickets. With it, repeated messages are ignored. */
+  /** Maps the request id of each recent forwarded write to the sender's number for it, to ignore repeated messages. */
   readonly #forwarded = new Recent<RequestId, number>(LIMITS.recentRequests);
   #nextTicket: number;
   /** N, R and W, each limited to the number of members. */
@@ -121,15 +112,13 @@ export class Coordinator {
 
   constructor(
     readonly options: CoordinatorOptions,
-    context: ActorContext<CoordinatorProtocol>,
+    readonly context: ActorContext<CoordinatorProtocol>,
     ring: Ring,
   ) {
-    this.#context = context;
     this.nodes = new Nodes(options, context, ring, () => this.#wasHeldUp || this.#isSweepLate());
-    this.#replies = new Replies(context);
     this.#quorum = this.#quorumIn(ring);
     this.#tellReach();
-    // The first ticket is random. So a late answer to a request from before a restart does not match a new request.
+    // The numbers of the requests (tickets) begin at random, so that late answers from before a restart match none.
     this.#nextTicket = 1 + context.environment.random.integer(2 ** 20) * 2 ** 32;
   }
 
@@ -143,12 +132,10 @@ export class Coordinator {
         request.onReplicaRead(replica, this.#fresh(answer));
         this.#settle(request);
       },
-      replicaWrote: ({ ticket, replica, answer }) => {
-        const request = this.#requestOf(ticket, replica, answer);
-        if (request === undefined || request instanceof GetUnderWay) return;
-        request.onReplicaWrote(replica, answer);
-        this.#settle(request);
+      stored: ({ tickets, replica }) => {
+        for (const ticket of tickets) this.#onReplicaWrote(ticket, replica, STORED);
       },
+      replicaWrote: ({ ticket, replica, answer }) => this.#onReplicaWrote(ticket, replica, answer),
       minted: ({ ticket, answer }) => {
         const request = this.#underWay.get(ticket);
         if (!(request instanceof PutUnderWay)) return;
@@ -176,8 +163,8 @@ export class Coordinator {
       sweep: () => this.#onSweep(),
       describe: () => ({
         inFlight: this.#underWay.size,
-        ...this.#replies.counts,
-        failures: { ...this.#replies.counts.failures },
+        ...this.#counts,
+        failures: { ...this.#counts.failures },
         ...this.nodes.counts,
       }),
     };
@@ -186,7 +173,7 @@ export class Coordinator {
   // --- requests --------------------------------------------------------------------------------------------
 
   #onGet(received: GetRequest): void {
-    const request = this.#context.tracer.follow("read", received);
+    const request = this.context.tracer.follow("read", received);
     const terms = this.#admit(request, "R", request.r === 0 ? this.#quorum.r : request.r);
     if (terms !== null) this.#begin(new GetUnderWay(request, terms, this.#nextTicket++, this));
   }
@@ -196,25 +183,22 @@ export class Coordinator {
     if (forwarded) {
       if (this.#forwarded.get(requestId) === ticket) return;
       this.#forwarded.set(requestId, ticket);
-      // Check the value here, because another node has sent it. The listener has checked the values that come from
-      // clients.
+      // Check the value that another node has sent. The listener has checked the values that come from clients.
       if (value !== null && crc32c(value) !== received.crc32c) {
-        return this.#replies.send(received, refused("bad-request", "the value does not match its CRC-32C"));
+        return this.#send(received, refused("bad-request", "the value does not match its CRC-32C"));
       }
     }
-    const request = this.#context.tracer.follow("write", received);
+    const request = this.context.tracer.follow("write", received);
     const { r, w } = this.#quorum;
     const terms = this.#admit(request, "W", request.w === 0 ? w : request.w);
     if (terms !== null) this.#begin(new PutUnderWay(request, { ...terms, r }, this.#nextTicket++, this));
   }
 
-  /**
-   * Returns the conditions under which a request succeeds. If the request cannot begin, refuses it and returns null.
-   */
+  /** Returns the conditions under which a request succeeds. Refuses a request that cannot begin, and returns null. */
   #admit(request: GetRequest | PutRequest, name: string, needed: number): ReadTerms | null {
     const refusal = this.#refusal(request.deadline, name, needed);
     if (refusal !== null) {
-      this.#replies.send(request, refusal);
+      this.#send(request, refusal);
       return null;
     }
     request.span?.set({ needed });
@@ -251,15 +235,13 @@ export class Coordinator {
     this.#armSweep();
   }
 
-  /**
-   * Called after each event of a request. Removes a finished request. Starts a request again if its ring is outdated.
-   */
+  /** Called after each event of a request. Removes an ended request. Restarts a request if its ring is outdated. */
   #settle(request: UnderWay): void {
     if (request.settled) {
-      if (request instanceof GetUnderWay) this.#repair(request);
+      if (request instanceof GetUnderWay) request.repair();
       this.#forget(request);
     } else if (request instanceof GetUnderWay && request.answered) this.#lingering.add(request);
-    else if (request.outdated && this.nodes.ring.epoch > request.epoch) {
+    else if (request.outdated && this.nodes.ring.epoch > request.place.epoch) {
       this.renew(request);
       request.start();
       this.#settle(request);
@@ -269,10 +251,24 @@ export class Coordinator {
   /** Sends the outcome of a request to its sender. Called once for each request. */
   answer(request: GetUnderWay | PutUnderWay, outcome: GetOutcome | PutOutcome): void {
     this.options.budget.observe(this.nodes.now() - request.begunAt);
-    this.#replies.send(request.request, outcome);
+    this.#send(request.request, outcome);
   }
 
-  /** Gives a request a new ticket. Answers to the old ticket are ignored from then on. */
+  #send(request: GetRequest | PutRequest, outcome: GetOutcome | PutOutcome): void {
+    const { failures } = this.#counts;
+    if (!outcome.ok) failures[outcome.code] = (failures[outcome.code] ?? 0) + 1;
+    else if ("requestId" in request) this.#counts.puts++;
+    else this.#counts.gets++;
+    if (request.span !== undefined) {
+      if (outcome.ok && "values" in outcome) request.span.set({ siblings: outcome.values.length });
+      request.span.end(outcome.ok ? null : `${outcome.code}: ${outcome.message}`);
+    }
+    const { origin, ticket } = request;
+    if (this.#receiver?.address !== origin) this.#receiver = this.context.ref(origin);
+    this.#receiver.tell("answer", { ticket, outcome });
+  }
+
+  /** Gives a request a new number (ticket). Answers with the old number are ignored from then on. */
   renew(request: GetUnderWay | PutUnderWay): void {
     this.#underWay.delete(request.ticket);
     request.ticket = this.#nextTicket++;
@@ -281,35 +277,33 @@ export class Coordinator {
 
   #forget(request: UnderWay): void {
     this.#underWay.delete(request.ticket);
-    if (request instanceof GetUnderWay) this.#lingering.delete(request);
-  }
-
-  #repair(request: GetUnderWay): void {
-    for (const { replica, write } of request.repairs()) {
-      // Skip the repair when the budget is spent: the next read or anti-entropy will do it.
-      if (this.options.budget.trySpend(write.object.length)) {
-        this.nodes.counts.readRepairs++;
-        this.nodes.write(replica, write);
-      } else this.nodes.counts.repairsLeft++;
-    }
+    if (this.#lingering.size > 0) this.#lingering.delete(request as GetUnderWay);
   }
 
   // --- answers of replicas ---------------------------------------------------------------------------------
 
+  #onReplicaWrote(ticket: number, replica: NodeId, answer: WriteAnswer): void {
+    const request = this.#requestOf(ticket, replica, answer);
+    if (request === undefined || request instanceof GetUnderWay) return;
+    request.onReplicaWrote(replica, answer);
+    this.#settle(request);
+  }
+
   /** Finds the request to which a replica's answer belongs; undefined if no request needs the answer. */
   #requestOf(ticket: number, replica: NodeId, answer: ReadAnswer | WriteAnswer): UnderWay | undefined {
-    this.nodes.onAnswer(replica);
     const request = this.#underWay.get(ticket);
-    if (request === undefined || request instanceof DeliveryUnderWay) return request;
+    const isForClient = request !== undefined && !(request instanceof DeliveryUnderWay);
+    this.nodes.onAnswer(replica, isForClient ? request.begunAt : null);
+    if (!isForClient) return request;
     request.request.span?.note("answers", `${this.nodes.nameOf(replica)} ${answer.ok ? "ok" : answer.code}`);
     if (answer.ok || answer.code !== "wrong-epoch") return request;
-    const { epoch = request.epoch } = answer;
-    if (epoch === request.epoch) return request;
-    if (request instanceof PutUnderWay && request.isCreating) return undefined; // a late answer to an earlier question
-    if (epoch > request.epoch) {
+    const { epoch = request.place.epoch } = answer;
+    if (epoch === request.place.epoch) return request;
+    if (request instanceof PutUnderWay && request.isCreating) return undefined; // a late answer to an earlier read
+    if (epoch > request.place.epoch) {
       request.outdated = true;
       this.#settle(request);
-    } else this.nodes.sendRing(replica); // the replica is asked again later
+    } else this.nodes.sendRing(replica); // the replica's ring is older; ask it again later
     return undefined;
   }
 
@@ -351,7 +345,7 @@ export class Coordinator {
   #armSweep(): void {
     if (this.#sweepDueAt < Infinity || this.#underWay.size === 0 && this.nodes.toProbe().length === 0) return;
     this.#sweepDueAt = this.nodes.now() + SWEEP_MS;
-    this.#context.after(SWEEP_MS, "sweep", {});
+    this.context.after(SWEEP_MS, "sweep", {});
   }
 
   #isSweepLate(): boolean {

@@ -310,7 +310,7 @@ Deno.test("coordinator: a replica counts as failed 1 s after its last answer to 
   await system.stop();
 });
 
-Deno.test("coordinator: a read waits for this node's own store until the deadline, and not only for 1 s", async () => {
+Deno.test("coordinator: a read waits for this node's own store until the deadline, and for other replicas only 1 s", async () => {
   const { get, read, outcomes, clock, system } = await begin();
   await get({ r: 3 });
   for (const replica of [B, C]) await read(replica, NOTHING);
@@ -321,7 +321,7 @@ Deno.test("coordinator: a read waits for this node's own store until the deadlin
   await system.stop();
 });
 
-Deno.test("coordinator: after a pause of the process, waiting answers are read before a silent node counts as failed", async () => {
+Deno.test("coordinator: answers that arrive while the process is paused are read before a silent node counts as failed", async () => {
   const { get, read, outcomes, clock, system } = await begin();
   await get({ r: 3 });
   await read(SELF, NOTHING);
@@ -404,7 +404,7 @@ Deno.test("coordinator: a read ignores replicas whose object may be older than a
   await system.stop();
 });
 
-Deno.test("coordinator: it reports how many members are reachable, also after a restart", async () => {
+Deno.test("coordinator: it reports how many members are reachable, also after its actor has crashed", async () => {
   const { ref, reach, outcomes, describe, clock, system } = await begin({}, [B, C]);
   assertEquals(reach, ["3 of 2"]);
   ref.tell("liveness", { node: C, liveness: "down" });
@@ -513,6 +513,19 @@ Deno.test("coordinator: if another node has already created a write's version, t
   await system.stop();
 });
 
+Deno.test("coordinator: a replica may acknowledge several writes with one message", async () => {
+  const { ref, put, write, sent, outcomes, describe, system } = await begin();
+  for (const text of ["v", "w"]) {
+    await put(text);
+    await write(SELF);
+  }
+  const tickets = sent.filter(({ what }) => what === "write b2").map(({ ticket }) => ticket);
+  ref.tell("stored", { tickets: [...tickets, 0], replica: B });
+  await describe();
+  assertEquals(outcomes, ["ok", "ok"]);
+  await system.stop();
+});
+
 Deno.test("coordinator: a write fails at once when the store refuses it as `too-large`", async () => {
   const { ref, put, sent, outcomes, describe, system } = await begin();
   await put("v");
@@ -602,7 +615,7 @@ Deno.test("coordinator: a replica with an older ring is sent the current ring, a
   await system.stop();
 });
 
-Deno.test("coordinator: a replica that refuses the partition counts as failed if it has the same ring", async () => {
+Deno.test("coordinator: if a replica has the same ring, but denies that it owns the partition, it counts as failed", async () => {
   const { get, read, taught, outcomes, system } = await begin();
   await get();
   for (const replica of [B, C]) await read(replica, { ok: false, code: "wrong-epoch", epoch: RING.epoch });
@@ -631,7 +644,7 @@ Deno.test("coordinator: a write that used an outdated ring starts again when the
   await system.stop();
 });
 
-Deno.test("coordinator: a read starts again at once if the newer ring of a replica is known here by then", async () => {
+Deno.test("coordinator: if a replica has a newer ring that this node has just received, too, the read starts again at once", async () => {
   const { ref, get, read, said, system } = await begin();
   await get();
   const epoch = RING.epoch + 1;
@@ -689,6 +702,28 @@ Deno.test("coordinator: a stand-in keeps writes for a replica that is down, and 
   await system.stop();
 });
 
+Deno.test("coordinator: if all nodes are slow, a stand-in still has time to answer before it counts as failed", async () => {
+  const { ref, get, put, read, write, sent, outcomes, clock, system } = await begin(SLOPPY, [], TWO_REPLICAS);
+  for (let n = 0; n < 8; n++) {
+    await get();
+    const { ticket } = sent.at(-1)!;
+    await read(SELF, NOTHING, ticket);
+    await clock.advance(600);
+    await read(B, NOTHING, ticket);
+  }
+  assertEquals(outcomes.splice(0), Array(8).fill("ok"));
+  await put("v");
+  await write(SELF);
+  await clock.advance(600);
+  const hint = sent.find(({ what }) => what === "keep hints of c3");
+  assert(hint !== undefined, "the stand-in was not asked");
+  await clock.advance(300);
+  ref.tell("replicaWrote", { ticket: hint.ticket, replica: C, answer: { ok: true } });
+  await clock.advance(200);
+  assertEquals(outcomes, ["ok"]);
+  await system.stop();
+});
+
 Deno.test("coordinator: if all owners of a key are down, another node accepts the write and keeps it as a hint", async () => {
   const { ref, put, write, said, outcomes, describe, system } = await begin(SLOPPY, [], ELSEWHERE);
   for (const node of [B, C]) ref.tell("liveness", { node, liveness: "down" });
@@ -726,7 +761,7 @@ Deno.test("coordinator: while a partition moves, every write is also sent to the
   await system.stop();
 });
 
-Deno.test("coordinator: at the limit of open requests, answered reads are dropped first, then new requests are refused", async () => {
+Deno.test("coordinator: at the limit of open requests, reads whose clients have an answer end first, then new requests are refused", async () => {
   const { ref, get, read, outcomes, describe, clock, now, system } = await begin();
   await get();
   await read(SELF, held(objectOf(1, 1)));
@@ -744,7 +779,7 @@ Deno.test("coordinator: at the limit of open requests, answered reads are droppe
   await system.stop();
 });
 
-Deno.test("coordinator: the latency is reported at once when a periodic check completes a write", async () => {
+Deno.test("coordinator: if a write succeeds through the answer of a stand-in, its latency is reported at once", async () => {
   const tookMs: number[] = [];
   const budget = { observe: (ms: number) => void tookMs.push(ms), trySpend: () => true };
   const ring = { ...RING, members: [...members, { ...members[0]!, id: "d4".repeat(16) }] };

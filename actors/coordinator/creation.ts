@@ -1,8 +1,6 @@
 /**
  * Chooses the node that creates the version of a write, and decides how long that node may take (Dynamo, sections 4.5
  * and 4.6).
- *
- * @module
  */
 
 import type { NodeId } from "../objects/ids.ts";
@@ -15,8 +13,7 @@ export type NewWrite = Pick<PutUnderWay, "nodes" | "place" | "request" | "terms"
 /**
  * Chooses the node that is asked next to create the version of a write. If this node is an owner, it is the first
  * choice. Then comes the fastest healthy owner, and then the first healthy stand-in. The owners that are believed to be
- * down come last, because the belief may be wrong. A forwarded write is not forwarded again. Returns undefined if no
- * node is left.
+ * down come last, because the belief may be wrong. A forwarded write is not forwarded again.
  */
 export function nextCoordinator(write: NewWrite): NodeId | undefined {
   const { nodes, nodes: { self }, place: { replicas }, request: { forwarded, fallback }, tried } = write;
@@ -37,55 +34,45 @@ export function isCutOff(write: NewWrite): boolean {
   return reached < Math.min(needed, replicas.length);
 }
 
-/**
- * The stand-ins that may create the version, in the order in which they are tried. Empty if only owners may create it.
- */
+/** The stand-ins that may create the version, in the order in which they are tried. */
 function healthyStandIns({ nodes, place: { others, standIns }, terms: { sloppy } }: NewWrite): NodeId[] {
   return sloppy && others.length === 0 ? standIns.filter((id) => !nodes.isDown(id)) : [];
 }
 
 /** How long another node may take to create a version. The time to transfer the value is added. */
 const ATTEMPT_MS = 400;
-/** The shorter limit for a node that answers no message at all. Such a node may hang. */
+/** How long to wait for a version if the node has answered no message at all: then it has probably failed. */
 const SILENT_ATTEMPT_MS = 150;
 
 /** One attempt to create the version of a write: the node `coordinator` is asked to create it. */
 export class Creation {
-  /**
-   * Whether this node no longer waits for the coordinator. The coordinator may have created the version all the same.
-   */
+  /** Whether this node no longer waits for the coordinator, which may have created the version all the same. */
   isAbandoned = false;
-  readonly #write: NewWrite;
   readonly #askedAt: number;
 
-  constructor(write: NewWrite, readonly coordinator: NodeId) {
-    this.#write = write;
+  constructor(readonly write: NewWrite, readonly coordinator: NodeId) {
     this.#askedAt = write.nodes.now();
   }
 
   onAnswer(): void {
-    const nowMs = this.#write.nodes.now();
-    this.#write.nodes.latencies.observe(this.coordinator, nowMs - this.#askedAt, nowMs);
+    const nowMs = this.write.nodes.now();
+    this.write.nodes.latencies.observe(this.coordinator, nowMs - this.#askedAt, nowMs);
   }
 
   onPeerLost(node: NodeId): void {
     if (node === this.coordinator) this.isAbandoned = true;
   }
 
-  /**
-   * Stops waiting for the coordinator after some time. This time is shorter if another node can create the version
-   * instead.
-   */
+  /** Stops waiting for the coordinator after some time, and sooner if another node can create the version instead. */
   onSweep(nowMs: number): void {
-    const { nodes, terms, request: { value } } = this.#write;
+    const { nodes, terms, request: { value } } = this.write;
     const triedMs = nowMs - this.#askedAt;
     const carriedMs = carryMs(value?.length ?? 0);
-    if (nodes.core.nextCoordinator(this.#write) === undefined) {
+    if (nodes.core.nextCoordinator(this.write) === undefined) {
       const isLost = nodes.isLost(this.coordinator, this.#askedAt, LOST_MS + carriedMs);
       this.isAbandoned = isLost && !terms.patient;
     } else {
-      // `silentMs` counts from the node's last answer. If there was none since `#askedAt`, it returns `triedMs` or
-      // slightly more.
+      // The node is silent if it has answered no message at all since it was asked to create the version.
       const isSilent = nodes.silentMs(this.coordinator, this.#askedAt) >= triedMs;
       if (isSilent) nodes.probe(this.coordinator);
       this.isAbandoned = triedMs >= (isSilent ? SILENT_ATTEMPT_MS : ATTEMPT_MS) + carriedMs;

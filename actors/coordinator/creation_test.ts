@@ -24,7 +24,7 @@ function next(
   return nextCoordinator(write as unknown as NewWrite);
 }
 
-Deno.test("next coordinator: a stand-in is chosen only after every healthy owner has been tried", () => {
+Deno.test("next coordinator: a node that does not own the key is chosen only after every healthy owner has been tried", () => {
   assertEquals(next({}), IDS[0]);
   assertEquals(next({ tried: [IDS[0]!] }), IDS[4]);
   assertEquals(next({ tried: [IDS[0]!], standIns: [] }), IDS[1]);

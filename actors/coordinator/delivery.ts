@@ -3,8 +3,6 @@
  * actor `handoff` whether all of them have made it durable. A replica merges the object like any other write, so the
  * object may arrive late, twice and in any order. With `keepFor`, the recipients are not replicas, but nodes that keep
  * the object as a hint.
- *
- * @module
  */
 
 import type { HintFate } from "../handoff/protocol.ts";
@@ -13,25 +11,20 @@ import type { NodeId } from "../objects/ids.ts";
 import type { Nodes } from "./nodes.ts";
 import { Resend } from "./resend.ts";
 
-/**
- * A hint to deliver. `epoch` is the epoch of the ring from which the recipients were chosen. Replicas with a newer ring
- * may refuse the hint.
- */
+/** A hint to deliver. The recipients were chosen from the ring with this `epoch`. */
 export interface Delivery extends Omit<ReplicaWrite, "from" | "ticket"> {
   readonly recipients: readonly NodeId[];
   /** The node for which the recipients keep the object as a hint. Null if they are replicas and merge the object. */
   readonly keepFor: NodeId | null;
-  /** When the delivery has failed, on the local monotonic clock. */
+  /** The time after which the delivery has failed, on the local monotonic clock. */
   readonly deadline: number;
 }
 
-/** A delivery under way. */
 export class DeliveryUnderWay {
   /** Whether the handoff has been told the result. */
   settled = false;
   /** Always false: a delivery does not start again under a newer ring. Instead, the handoff starts a new delivery. */
   readonly outdated = false;
-  readonly #nodes: Nodes;
   readonly #write: ReplicaWrite;
   readonly #resend: Resend;
   readonly #silent: Set<NodeId>;
@@ -42,11 +35,10 @@ export class DeliveryUnderWay {
   constructor(
     readonly request: Delivery,
     readonly ticket: number,
-    nodes: Nodes,
+    readonly nodes: Nodes,
     readonly report: (fate: HintFate) => void,
   ) {
     const { partition, epoch, key, object, stamp, recipients } = request;
-    this.#nodes = nodes;
     this.#write = { partition, key, object, stamp, epoch, ticket, from: nodes.self };
     this.#resend = new Resend(nodes.now(), object.length);
     this.#silent = new Set(recipients);
@@ -59,8 +51,8 @@ export class DeliveryUnderWay {
   #send(recipient: NodeId): boolean {
     const { keepFor } = this.request;
     return keepFor === null
-      ? this.#nodes.write(recipient, this.#write)
-      : this.#nodes.keepHint(recipient, keepFor, this.#write);
+      ? this.nodes.write(recipient, this.#write)
+      : this.nodes.keepHint(recipient, keepFor, this.#write);
   }
 
   onReplicaWrote(replica: NodeId, answer: WriteAnswer): void {

@@ -1,11 +1,9 @@
 /**
  * A client's read while it is under way. The client gets its answer once R replicas have answered. The read then waits
  * a little longer for the other replicas, and repairs replicas that are stale (Dynamo, sections 4.5 to 4.7).
- *
- * @module
  */
 
-import type { ReadAnswer, ReplicaWrite } from "../replica_store/protocol.ts";
+import type { ReadAnswer } from "../replica_store/protocol.ts";
 import type { NodeId } from "../objects/ids.ts";
 import { shownValues } from "../objects/conflicts.ts";
 import { encodeContext } from "../objects/context.ts";
@@ -13,13 +11,13 @@ import { seenIn } from "../objects/object.ts";
 import { isItemKey } from "../objects/stored_key.ts";
 import type { Coordinator } from "./coordinator.ts";
 import { KeyRead, type ReadTerms } from "./key_read.ts";
+import type { Place } from "./place.ts";
 import type { GetOutcome, GetRequest } from "./protocol.ts";
 
 /** How long a read still waits for slow replicas after the client has its answer, to repair them. */
 const LINGER_MS = 250;
 const NOTHING: GetOutcome = { ok: true, values: [], context: new Uint8Array(0) };
 
-/** A read under way. */
 export class GetUnderWay {
   /** When the read began, on the coordinator's clock. */
   readonly begunAt: number;
@@ -30,15 +28,13 @@ export class GetUnderWay {
   /** Whether slow replicas have had enough time to answer. */
   #hadEnoughTime = false;
   #read!: KeyRead;
-  readonly #coordinator: Coordinator;
 
   constructor(
     readonly request: GetRequest,
     readonly terms: ReadTerms,
     public ticket: number,
-    coordinator: Coordinator,
+    readonly coordinator: Coordinator,
   ) {
-    this.#coordinator = coordinator;
     this.begunAt = coordinator.nodes.now();
   }
 
@@ -47,7 +43,7 @@ export class GetUnderWay {
     const { key, deadline, span } = this.request;
     this.outdated = false;
     this.#read = new KeyRead(
-      this.#coordinator.nodes,
+      this.coordinator.nodes,
       { key, ticket: this.ticket, deadline },
       this.terms,
       span,
@@ -55,11 +51,10 @@ export class GetUnderWay {
     this.#conclude();
   }
 
-  get epoch(): number {
-    return this.#read.place.epoch;
+  get place(): Place {
+    return this.#read.place;
   }
 
-  /** Whether the client has its answer. */
   get answered(): boolean {
     return this.#answeredAt !== null;
   }
@@ -91,14 +86,18 @@ export class GetUnderWay {
     if (!this.answered) this.#fail(this.#read.state() === "impossible" ? "quorum-unmet" : "timeout");
   }
 
-  /** The stale replicas, each with the write that repairs it. */
-  repairs(): readonly { readonly replica: NodeId; readonly write: ReplicaWrite }[] {
-    const { quorum, place: { partition, epoch } } = this.#read;
-    const { key } = this.request;
-    const from = this.#coordinator.nodes.self;
-    return quorum.repairs().map(({ replica, object }) => {
-      return { replica, write: { key, object, stamp: quorum.stamp, partition, epoch, ticket: 0, from } };
-    });
+  /** Sends the merged object to the stale replicas. */
+  repair(): void {
+    const { quorum, quorum: { stamp }, place: { partition, epoch } } = this.#read;
+    const { nodes, options: { budget } } = this.coordinator;
+    for (const { replica, object } of quorum.repairs()) {
+      // Skip the repair if the budget for background work is spent: the next read or anti-entropy will do it.
+      if (budget.trySpend(object.length)) {
+        nodes.counts.readRepairs++;
+        const { key } = this.request;
+        nodes.write(replica, { key, object, stamp, partition, epoch, ticket: 0, from: nodes.self });
+      } else nodes.counts.repairsLeft++;
+    }
   }
 
   #conclude(): void {
@@ -109,10 +108,11 @@ export class GetUnderWay {
     const object = this.#read.quorum.response();
     this.#read.lookForStale();
     if (object === null) return this.#answer(NOTHING);
-    const { conflicts, wallMs } = this.#coordinator.options;
+    const { conflicts, wallMs } = this.coordinator.options;
     const { values, goneMs } = shownValues(conflicts, object, wallMs);
     const { key } = this.request;
     const context = encodeContext(seenIn(object), key, this.#read.place.ring.clusterId);
+    // An item of a key, such as a hash field, exists if any sibling has a value, even if another was deleted later.
     const isGoneShown = goneMs !== undefined && !isItemKey(key);
     this.#answer(isGoneShown ? { ok: true, values, context, goneMs } : { ok: true, values, context });
   }
@@ -127,7 +127,7 @@ export class GetUnderWay {
   }
 
   #answer(outcome: GetOutcome): void {
-    this.#answeredAt = this.#coordinator.nodes.now();
-    this.#coordinator.answer(this, outcome);
+    this.#answeredAt = this.coordinator.nodes.now();
+    this.coordinator.answer(this, outcome);
   }
 }

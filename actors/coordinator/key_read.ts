@@ -5,11 +5,9 @@
  * While the replicas agree, it would be a waste of time to ask all N of them. So only R are asked: this node if it is a
  * replica, and the others in turn. The rest is asked if an answer is late or missing. It is also asked if the answers
  * differ, because then other replicas may be stale, too. If any member seems to be away, all replicas are asked at
- * once.
+ * once. An answer is late if it takes much longer than usual: see `Nodes.patienceMs`.
  *
  * If replicas are away and the read is sloppy, the nodes that may hold hints for these replicas are asked, too.
- *
- * @module
  */
 
 import type { ReadAnswer, ReplicaRead } from "../replica_store/protocol.ts";
@@ -18,69 +16,70 @@ import type { OpenSpan } from "../runtime/tracing.ts";
 import type { Nodes } from "./nodes.ts";
 import type { Place } from "./place.ts";
 import type { ReadQuorum } from "./read_quorum.ts";
-import { Resend } from "./resend.ts";
+import { LOST_MS, Resend } from "./resend.ts";
 
 /** The conditions under which a read succeeds. */
 export interface ReadTerms {
   readonly needed: number;
-  /** Whether hints may count for replicas that are away. */
+  /** Whether hints may count in place of replicas that are away. */
   readonly sloppy: boolean;
-  /** See `ClientRequest.patient`. */
+  /** Whether to wait for silent nodes until the deadline. By default, they count as lost after one second. */
   readonly patient?: boolean;
-  /** Whether to ask all replicas at once. By default, only as many are asked as must answer. */
+  /** Whether to ask all replicas at once. By default, only R of them are asked at first. */
   readonly asksAll?: boolean;
 }
 
-/** What to read, and the ticket: the number by which the coordinator finds the request when an answer arrives. */
-export type KeyQuestion = Pick<ReplicaRead, "key" | "ticket" | "deadline" | "withoutValues">;
-
-/** If R replicas have not answered after this time, the others are asked, too. */
+/** A replica has at least this long to answer before others are asked, too. */
 const LATE_MS = 25;
+/** All replicas are asked after this time at the latest, so that some can answer before a silent one counts as lost. */
+const LATEST_MS = LOST_MS / 4;
 const SILENT: ReadAnswer = { ok: false, code: "unavailable" };
 
-/** A read of one key while it is under way. */
 export class KeyRead {
   readonly place: Place;
   readonly quorum: ReadQuorum;
   readonly askedAt: number;
-  /** Whether the store of another node has answered. */
+  /** Whether any node except this one has answered this read. The answer `unavailable` does not count. */
   isHeard = false;
-  readonly #nodes: Nodes;
-  readonly #terms: ReadTerms;
   readonly #read: ReplicaRead;
-  readonly #resend: Resend;
-  readonly #span: OpenSpan | undefined;
-  /** Whether the nodes that may hold hints were asked. */
+  /** When to ask silent nodes again. Null until the read has taken `LATE_MS`. */
+  #resend: Resend | null = null;
+  #answerBytes = 0;
+  /** Whether this read was also sent to nodes that may hold hints for the replicas that are away. */
   #isWide = false;
-  /** The replicas in the order in which they are asked, and how many of them were asked. */
+  /** The replicas in the order in which they are asked. The first `#asked` of them were asked already. */
   readonly #order: readonly NodeId[];
   #asked = 0;
-  /** Whether nothing has gone wrong yet, so that every node that was asked may still answer. */
+  /** False once any answer is late, missing or an error. While it is true, enough replicas can still answer. */
   #isHopeful = true;
 
   /** Asks R replicas, or all of them if any member seems to be away. */
-  constructor(nodes: Nodes, question: KeyQuestion, terms: ReadTerms, span?: OpenSpan) {
-    this.#nodes = nodes;
-    this.#terms = terms;
+  constructor(
+    readonly nodes: Nodes,
+    question: Pick<ReplicaRead, "key" | "ticket" | "deadline" | "withoutValues">,
+    readonly terms: ReadTerms,
+    readonly span?: OpenSpan,
+  ) {
     const { partition, epoch, replicas } = this.place = nodes.placeOf(question.key);
     const needed = Math.min(terms.needed, replicas.length);
     this.quorum = nodes.core.readQuorum({ needed, replicas });
-    this.#span = span;
-    const read = { ...question, partition, epoch, from: nodes.self };
-    this.#read = span === undefined ? read : { ...read, trace: span.trace };
+    const { key, ticket, deadline, withoutValues } = question;
+    const read = { key, ticket, deadline, partition, epoch, from: nodes.self };
+    this.#read = span === undefined && !withoutValues
+      ? read
+      : { ...read, ...(withoutValues && { withoutValues }), ...(span && { trace: span.trace }) };
     this.askedAt = nodes.now();
-    this.#resend = new Resend(this.askedAt);
     this.#order = nodes.inTurn(this.place);
     this.#ask(terms.asksAll ? replicas.length : needed);
     if (!nodes.areAllThere) this.#askOthers();
   }
 
-  /** Asks replicas until this many of them were asked. */
+  /** Asks more replicas, until `count` of them were asked. */
   #ask(count: number): void {
     while (this.#asked < count) {
       const replica = this.#order[this.#asked++]!;
-      if (!this.#nodes.read(replica, this.#read)) this.quorum.add(replica, SILENT);
-      else if (!this.#nodes.isDown(replica)) continue;
+      if (!this.nodes.read(replica, this.#read)) this.quorum.add(replica, SILENT);
+      else if (!this.nodes.isDown(replica)) continue;
       else this.quorum.doubt(replica);
       this.#widen();
       this.#askOthers();
@@ -94,8 +93,10 @@ export class KeyRead {
   }
 
   onAnswer(node: NodeId, answer: ReadAnswer): void {
-    if (node !== this.#nodes.self && (answer.ok || answer.code !== "unavailable")) this.isHeard = true;
-    if ("object" in answer && answer.object !== null) this.#resend.expect(answer.object.length);
+    if (node !== this.nodes.self && (answer.ok || answer.code !== "unavailable")) this.isHeard = true;
+    if ("object" in answer && answer.object !== null) {
+      this.#answerBytes = Math.max(this.#answerBytes, answer.object.length);
+    }
     this.quorum.add(node, answer);
     if (!answer.ok || this.isSettled && !this.quorum.enough()) this.#askOthers();
   }
@@ -119,18 +120,24 @@ export class KeyRead {
 
   /** Asks the other replicas if answers are late, and asks nodes again if their answers may be lost. */
   onSweep(nowMs: number): void {
-    if (nowMs >= this.askedAt + LATE_MS) this.#askOthers();
+    const waitedMs = nowMs - this.askedAt;
+    if (waitedMs < LATE_MS) return;
+    this.#isHopeful = false;
+    const patienceMs = this.nodes.patienceMs(this.#order);
+    if (waitedMs >= Math.min(patienceMs, LATEST_MS)) this.#askOthers();
+    this.#resend ??= new Resend(this.askedAt, 0, patienceMs);
+    this.#resend.expect(this.#answerBytes);
     if (!this.#resend.isDue(nowMs)) return;
     for (const replica of this.quorum.silent()) {
       this.quorum.doubt(replica);
-      this.#span?.note("sent_again", this.#nodes.nameOf(replica));
-      this.#nodes.read(replica, this.#read);
+      this.span?.note("sent_again", this.nodes.nameOf(replica));
+      this.nodes.read(replica, this.#read);
     }
-    for (const standIn of this.quorum.silentStandIns()) this.#nodes.readHints(standIn, this.#read);
+    for (const standIn of this.quorum.silentStandIns()) this.nodes.readHints(standIn, this.#read);
     this.#widen();
   }
 
-  /** `enough` if R replicas have answered; `impossible` if fewer than R can still answer; otherwise `open`. */
+  /** `enough`: R replicas have answered. `impossible`: R replicas can no longer answer. `open`: neither. */
   state(): "open" | "enough" | "impossible" {
     if (this.quorum.enough()) return "enough";
     if (this.#isHopeful) return "open";
@@ -140,7 +147,7 @@ export class KeyRead {
 
   /** Whether a node has been silent for so long that it counts as lost. */
   isLost(node: NodeId): boolean {
-    return this.#nodes.isLost(node, this.askedAt) && !this.#terms.patient;
+    return this.nodes.isLost(node, this.askedAt) && !this.terms.patient;
   }
 
   /** Whether at least one more node may still answer. */
@@ -152,19 +159,19 @@ export class KeyRead {
   get shortage(): string {
     const possible = this.quorum.possible((node) => this.isLost(node));
     const { replicas: { length } } = this.place;
-    return `only ${possible} of ${length} replicas can answer a read, and ${this.#terms.needed} must`;
+    return `only ${possible} of ${length} replicas can answer a read, and ${this.terms.needed} must`;
   }
 
   /** Asks the nodes that may hold hints, at most once. Returns whether any node was asked. */
   #widen(): boolean {
-    if (!this.#terms.sloppy || this.#isWide || this.quorum.enough()) return false;
+    if (!this.terms.sloppy || this.#isWide || this.quorum.enough()) return false;
     this.#isWide = true;
     const { replicas, hintHolders } = this.place;
-    const asked = hintHolders.filter((id) => !this.#nodes.isDown(id)).slice(0, replicas.length);
+    const asked = hintHolders.filter((id) => !this.nodes.isDown(id)).slice(0, replicas.length);
     this.quorum.widen(asked);
     for (const node of asked) {
-      this.#span?.note("stand_ins", this.#nodes.nameOf(node));
-      if (!this.#nodes.readHints(node, this.#read)) this.quorum.add(node, SILENT);
+      this.span?.note("stand_ins", this.nodes.nameOf(node));
+      if (!this.nodes.readHints(node, this.#read)) this.quorum.add(node, SILENT);
     }
     return asked.length > 0;
   }

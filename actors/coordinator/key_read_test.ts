@@ -34,6 +34,7 @@ function begin(
     nameOf: (node: string) => node,
     isDown: () => false,
     silentMs: () => 0,
+    patienceMs: () => 0,
     isLost: () => false,
     read: (node: string) => said.push(node) > 0,
     readHints: (node: string) => said.push(`hints of ${node}`) > 0,
@@ -60,7 +61,7 @@ Deno.test("key read: it asks R replicas, succeeds after R answers, and then asks
   assertEquals([read.isSettled, said(), read.quorum.response()?.siblings.length], [true, [], 1]);
 });
 
-Deno.test("key read: if a replica is stale, the others are asked after the answer, because they may be stale, too", () => {
+Deno.test("key read: if a replica is stale, the read asks the remaining ones after it has answered the client, and repairs them, too", () => {
   const { read, said, after } = begin();
   said();
   assertEquals([after(NOTHING, "a"), after(HELD, "b")], ["open", "enough"]);

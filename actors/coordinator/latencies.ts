@@ -3,8 +3,6 @@
  *
  * With a plain mean, a node that was slow once would never be chosen again, because only chosen nodes are measured. So
  * a mean decays with time: a node that is not asked seems to become faster, and is tried again.
- *
- * @module
  */
 
 import type { NodeId } from "../objects/ids.ts";
@@ -14,15 +12,9 @@ const HALF_LIFE_MS = 10_000;
 /** The weight of a new measurement in the mean. */
 const WEIGHT = 1 / 8;
 
-interface Measured {
-  readonly meanMs: number;
-  readonly at: number;
-}
-
 /** The mean response time of each node, in milliseconds. */
 export class Latencies {
-  /** The last measurement of each node. */
-  readonly measured: Map<NodeId, Measured> = new Map();
+  readonly measured: Map<NodeId, { readonly meanMs: number; readonly at: number }> = new Map();
 
   /** Adds a measurement. `elapsedMs` is the time until the node answered, or until this node stopped waiting for it. */
   observe(node: NodeId, elapsedMs: number, nowMs: number): void {
@@ -36,9 +28,7 @@ export class Latencies {
     return measured === undefined ? 0 : measured.meanMs * 0.5 ** ((nowMs - measured.at) / HALF_LIFE_MS);
   }
 
-  /**
-   * Returns the fastest of these nodes; the first of them if several are equally fast; undefined if the list is empty.
-   */
+  /** Returns the fastest of these nodes; the first of them if several are equally fast. */
   fastest(nodes: readonly NodeId[], nowMs: number): NodeId | undefined {
     return [...nodes].sort((a, b) => this.of(a, nowMs) - this.of(b, nowMs))[0];
   }

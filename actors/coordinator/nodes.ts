@@ -5,8 +5,6 @@
  * The gossiper reports members that are down, but only after some seconds. A request cannot wait that long. A node
  * that has answered nothing for a second after it was asked counts as lost. It is then probed regularly, to see
  * whether it is back.
- *
- * @module
  */
 
 import type { HintStoreProtocol } from "../handoff/protocol.ts";
@@ -24,22 +22,27 @@ import type { Liveness } from "../gossiper/rumour.ts";
 import type { CoordinatorProtocol, PutRequest } from "./protocol.ts";
 import { LOST_MS } from "./resend.ts";
 
+/** An answer is late if it takes this many times as long as usual. */
+const PATIENCE = 4;
+/** The weight of a new measurement in the average response time of a node. */
+const WEIGHT = 1 / 8;
 /** The shortest time between two probes of the same node. */
 const PROBE_MS = 200;
 /** The key that a probe reads. Any key works, because only the fact that the node answers matters. */
 const ANY_KEY = Uint8Array.of(0);
 
-/** The actors of one node to which the coordinator sends messages, and when that node last answered. */
+/** What the coordinator knows about one node: references to its actors, and when it last answered. */
 interface Peer {
   readonly store: Ref<ReplicaStoreProtocol>;
   readonly hints: Ref<HintStoreProtocol>;
   readonly coordinator: Ref<CoordinatorProtocol>;
   /** When the node last answered any message. */
   answeredAt: number;
+  /** How long the node usually takes to answer a request: a moving average. */
+  usualMs: number;
   probedAt: number;
 }
 
-/** The ring and the nodes of the cluster, as the coordinator sees them. */
 export class Nodes {
   readonly self: NodeId;
   readonly core: CoordinatorCore;
@@ -47,37 +50,32 @@ export class Nodes {
   ring!: Ring;
   /** The nodes that count as lost, because they were asked and did not answer: see {@link Nodes.isLost}. */
   readonly lost: Set<NodeId> = new Set();
-  /** How fast the other nodes answer forwarded writes. */
   readonly latencies: Latencies = new Latencies();
-  /** Counters for `status`. */
+  /** Counters for the node's status report (`CoordinatorStatus`). */
   readonly counts = { forwarded: 0, failovers: 0, readRepairs: 0, repairsLeft: 0, hinted: 0, sloppyPuts: 0 };
-  readonly #context: ActorContext<CoordinatorProtocol>;
-  readonly #isHeldUp: () => boolean;
   /** The owners and stand-ins of each partition. An entry is computed when it is first used. */
   #places: (Place | undefined)[] = [];
   readonly #peers = new Map<NodeId, Peer>();
   /** The nodes that the gossiper believes to be down. */
   readonly #down = new Set<NodeId>();
-  /** Grows with each read, and decides which replicas it asks first. */
+  /** Grows with each read, so that successive reads begin with different replicas. */
   #turn = 0;
 
   /** @param isHeldUp whether the process was suspended or busy, so that it may not have read all answers yet */
   constructor(
     { node, core }: CoordinatorOptions,
-    context: ActorContext<CoordinatorProtocol>,
+    readonly context: ActorContext<CoordinatorProtocol>,
     ring: Ring,
-    isHeldUp: () => boolean,
+    readonly isHeldUp: () => boolean,
   ) {
     this.self = node;
     this.core = core;
-    this.#context = context;
-    this.#isHeldUp = isHeldUp;
     this.setRing(ring);
   }
 
   /** The current time in monotonic milliseconds. */
   now(): number {
-    return this.#context.environment.clock.now();
+    return this.context.environment.clock.now();
   }
 
   // --- the ring ----------------------------------------------------------------------------------------------
@@ -122,22 +120,19 @@ export class Nodes {
     return this.#peer(node).hints.tell("read", read) === "sent";
   }
 
-  /** Sends a replica the merged object. */
+  /** Sends a replica an object to store. */
   write(node: NodeId, write: ReplicaWrite): boolean {
     return this.#peer(node).store.tell("write", write) === "sent";
   }
 
-  /** Sends a node the merged object, to be kept as a hint for `target`. */
+  /** Sends a node an object to keep as a hint for `target`. */
   keepHint(node: NodeId, target: NodeId, write: ReplicaWrite): boolean {
     const isSent = this.#peer(node).hints.tell("keep", { ...write, target }) === "sent";
     if (isSent) this.counts.hinted++;
     return isSent;
   }
 
-  /**
-   * Tells a store of this node to create a version. If `target` is a node, the hint store creates the version and keeps
-   * it for that node. Otherwise the replica store creates it.
-   */
+  /** Tells this node's replica store to create a version, or its hint store if the version is kept for `target`. */
   create(mint: Mint, target: NodeId | null): boolean {
     const { store, hints } = this.#peer(this.self);
     if (target === null) return store.tell("mint", mint) === "sent";
@@ -153,17 +148,18 @@ export class Nodes {
   }
 
   sendRing(node: NodeId): void {
-    this.#context.ref<RingManagerProtocol>("ring_manager").tell("teach", { node });
+    this.context.ref<RingManagerProtocol>("ring_manager").tell("teach", { node });
   }
 
   #peer(node: NodeId): Peer {
     let peer = this.#peers.get(node);
     if (peer === undefined) {
       peer = {
-        store: this.#context.ref({ node, actor: "replica_store" }),
-        hints: this.#context.ref({ node, actor: "hint_store" }),
-        coordinator: this.#context.ref({ node, actor: "coordinator" }),
+        store: this.context.ref({ node, actor: "replica_store" }),
+        hints: this.context.ref({ node, actor: "hint_store" }),
+        coordinator: this.context.ref({ node, actor: "coordinator" }),
         answeredAt: -Infinity,
+        usualMs: 0,
         probedAt: -Infinity,
       };
       this.#peers.set(node, peer);
@@ -193,16 +189,12 @@ export class Nodes {
     else if (this.#down.delete(node)) this.lost.delete(node);
   }
 
-  /**
-   * Whether a node counts as lost: it has answered nothing for `patienceMs` since it was asked. It stays lost
-   * until it answers something.
-   */
+  /** Whether a node has been silent for `patienceMs` since it was asked. A lost node stays lost until it answers. */
   isLost(node: NodeId, askedAt: number, patienceMs: number = LOST_MS): boolean {
     if (this.lost.has(node)) return true;
     if (node === this.self) return false;
     const silentMs = this.silentMs(node, askedAt);
-    // A node may be alive without having an answer for this request. So it counts as lost only if it ignores a probe,
-    // too.
+    // A node may be alive without having an answer for this request. So it is lost only if it ignores a probe, too.
     if (silentMs >= PROBE_MS) this.probe(node);
     if (silentMs >= patienceMs) this.lost.add(node);
     return silentMs >= patienceMs;
@@ -210,13 +202,28 @@ export class Nodes {
 
   /** How long a node has answered nothing: the time since its last answer, or since `askedAt` if that was later. */
   silentMs(node: NodeId, askedAt: number): number {
-    if (this.#isHeldUp()) return 0;
+    if (this.isHeldUp()) return 0;
     return this.now() - Math.max(askedAt, this.#peer(node).answeredAt);
   }
 
-  onAnswer(node: NodeId): void {
-    this.#peer(node).answeredAt = this.now();
-    this.lost.delete(node);
+  /** Called when a node has answered. `begunAt` is the time when the answered request began; null if it is unknown. */
+  onAnswer(node: NodeId, begunAt: number | null): void {
+    const peer = this.#peer(node);
+    peer.answeredAt = this.now();
+    if (begunAt !== null) peer.usualMs += (peer.answeredAt - begunAt - peer.usualMs) * WEIGHT;
+    if (this.lost.size > 0) this.lost.delete(node);
+  }
+
+  /**
+   * How long to wait for the answers of some nodes, before other nodes are asked or the same ones are asked again. If
+   * all nodes have much to do, all of them are slow, and more messages would only make them slower. So the time depends
+   * on how long the fastest of these nodes usually takes. It is at most half of `LOST_MS`. Otherwise a stand-in that
+   * is asked after this time would count as lost before it could answer.
+   */
+  patienceMs(nodes: readonly NodeId[]): number {
+    let usualMs = Infinity;
+    for (const node of nodes) if (node !== this.self) usualMs = Math.min(usualMs, this.#peer(node).usualMs);
+    return usualMs === Infinity ? 0 : Math.min(LOST_MS / 2, PATIENCE * usualMs);
   }
 
   /** Sends a node a small read, to see whether it answers. */

@@ -6,8 +6,6 @@
  * own list of owners, so there is no next node. Instead, the stand-ins are the owners of the partitions that follow, in
  * order, and then all other members. So every coordinator finds the same stand-ins, and hints for different partitions
  * are spread over all members.
- *
- * @module
  */
 
 import type { NodeId } from "../objects/ids.ts";
@@ -23,10 +21,7 @@ export class Place {
   readonly others: readonly NodeId[];
   /** All nodes that a write is sent to: `replicas` and `others`. */
   readonly recipients: readonly NodeId[];
-  /**
-   * The replicas in the orders in which reads ask them. Each order begins with this node, if it is a replica, and then
-   * with another of the other replicas.
-   */
+  /** The orders in which reads ask the replicas. This node comes first, and the others take turns in second place. */
   readonly orders: readonly (readonly NodeId[])[];
   #hintHolders: readonly NodeId[] | undefined;
   #standIns: readonly NodeId[] | undefined;
@@ -99,10 +94,7 @@ export function hintHoldersOf(ring: Ring, partition: number): NodeId[] {
   return [...seen].slice(primaries);
 }
 
-/**
- * The members that may get new hints for a partition. Members that join or leave get none, because they may not stay in
- * the cluster.
- */
+/** The members that may get new hints for a partition. Members that join or leave get none: they may soon be gone. */
 export function standInsOf(ring: Ring, partition: number): NodeId[] {
   return hintHoldersOf(ring, partition).filter((id) => isStaying(ring, id));
 }

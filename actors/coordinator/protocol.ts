@@ -1,7 +1,5 @@
 /**
  * The messages of the coordinator: requests from the listener and from other coordinators, and answers from replicas.
- *
- * @module
  */
 
 import type { Address } from "../runtime/protocol.ts";
@@ -57,10 +55,7 @@ export interface Failure {
   readonly needed?: number;
 }
 
-/**
- * A read that met its quorum. If `values` is empty, the key does not exist. Items have no `goneMs`: a write wins over a
- * delete that had not seen it, even if the delete is younger.
- */
+/** A read that met its quorum. If `values` is empty, the key does not exist. */
 export interface GetSuccess extends Shown {
   /** Distinguishes a success from a failure. */
   readonly ok: true;
@@ -79,7 +74,6 @@ export interface PutSuccess {
   readonly context: Uint8Array;
 }
 
-/** The outcome of a read. */
 export type GetOutcome = GetSuccess | Failure;
 /** The outcome of a write or delete. An increment is answered like a read: with the new number. */
 export type PutOutcome = PutSuccess | GetSuccess | Failure;
@@ -94,28 +88,20 @@ export interface Origin {
 
 /** The fields that reads and writes have in common. */
 export interface ClientRequest extends Origin, Traced {
-  /** The key. */
   readonly key: Uint8Array;
-  /**
-   * Whether stand-ins may count in place of replicas that are away. If absent, the configuration of the node decides.
-   */
+  /** Whether stand-ins may count in place of replicas that are away. If absent, the node's configuration decides. */
   readonly sloppy?: boolean;
-  /**
-   * Whether to wait for silent nodes until the deadline. By default, the request fails soon, so that its client tries
-   * another node.
-   */
+  /** Whether to wait for silent nodes until the deadline. By default, they count as lost after one second. */
   readonly patient?: boolean;
   /** The time at which the sender stops waiting, on the local monotonic clock. */
   readonly deadline: number;
 }
 
-/** A client's read. */
 export interface GetRequest extends ClientRequest {
   /** How many replicas must answer; 0 means the configured R. */
   readonly r: number;
 }
 
-/** A client's write or delete. */
 export interface PutRequest extends ClientRequest {
   /** The value; null to delete the key. */
   readonly value: Uint8Array | null;
@@ -124,9 +110,9 @@ export interface PutRequest extends ClientRequest {
   /** The context that the client sent; null if it sent none. */
   readonly context: Uint8Array | null;
   /**
-   * Whether the write replaces every write that was acknowledged before it. To do this, the coordinator asks R
-   * replicas for their version clocks, and uses the merged clock as the context. The merged clock is sure to cover
-   * all acknowledged writes only if R + W > N and quorums are strict.
+   * Whether the write replaces every write that was acknowledged before it. To do this, the coordinator asks R replicas
+   * for their version vectors, and uses the merged vector as the context. The merged vector is sure to cover all
+   * acknowledged writes only if R + W > N and quorums are strict.
    */
   readonly replace?: boolean;
   /**
@@ -143,8 +129,8 @@ export interface PutRequest extends ClientRequest {
   /** The media type of the value, as the client gave it. */
   readonly contentType?: string;
   /**
-   * When the value was written, if the write only changes when it expires, or deletes it because it has expired. The
-   * write then counts as old as the value: a value that was set at the same time is younger.
+   * The time when the present value was written. Only set if this write changes the value's expiry time, or deletes an
+   * expired value. The write then gets the same time, so that a value that another client sets meanwhile wins.
    */
   readonly ageMs?: number;
   /**
@@ -160,13 +146,10 @@ export interface PutRequest extends ClientRequest {
   readonly fallback?: boolean;
 }
 
-/** The messages that the sender of a request receives from the coordinator. */
 export type OriginProtocol = {
-  /** The outcome of the request with this ticket. */
   answer: [{ ticket: number; outcome: GetOutcome | PutOutcome }, void];
 };
 
-/** Messages of the coordinator. */
 export type CoordinatorProtocol = OriginProtocol & {
   /** Read a key. The coordinator sends the outcome with the message `answer`. */
   get: [GetRequest, void];
@@ -174,28 +157,26 @@ export type CoordinatorProtocol = OriginProtocol & {
   put: [PutRequest, void];
   /** A replica's answer to `replica_store.read`. */
   replicaRead: [{ ticket: number; replica: NodeId; answer: ReadAnswer }, void];
-  /** A replica's answer to `replica_store.write`. */
+  /** A replica has made the writes with these tickets durable. */
+  stored: [{ tickets: readonly number[]; replica: NodeId }, void];
+  /** A replica's answer to `replica_store.write`. A success usually arrives as the message `stored` instead. */
   replicaWrote: [{ ticket: number; replica: NodeId; answer: WriteAnswer }, void];
-  /** This node's replica store or hint store has created a version, or refused to. Local only. */
+  /** This node's replica store or hint store has created a version, or refused to. Sent only by this node. */
   minted: [{ ticket: number; answer: MintAnswer }, void];
-  /** The ring has changed. Local only. */
+  /** The ring has changed. Sent only by this node. */
   ring: [{ ring: Ring }, void];
-  /**
-   * The connection to a member broke, or the gossiper believes that the member is down. Messages to this member may
-   * be lost. Local only.
-   */
+  /** The connection to a member broke, or the member seems to be down. Messages may be lost. Sent only by this node. */
   peerLost: [{ node: NodeId }, void];
-  /** The gossiper's view of a member has changed. Local only. */
+  /** The gossiper's view of a member has changed. Sent only by this node. */
   liveness: [{ node: NodeId; liveness: Liveness }, void];
-  /** Send a hint to its recipients, and return the result. Local only. */
+  /** Send a hint to its recipients, and return the result. Sent only by this node. */
   deliver: [Delivery, HintFate];
   /** Check the deadlines of all requests. Sent by the coordinator's own timer. */
   sweep: [Record<never, never>, void];
-  /** Return the counters for `status`. */
   describe: [Record<never, never>, CoordinatorStatus];
 };
 
-/** The coordinator's part of `status`. All counters are 0 when the actor starts. */
+/** The coordinator's part of the node's status report. All counters are 0 when the actor starts. */
 export interface CoordinatorStatus {
   /** Requests under way. */
   readonly inFlight: number;

@@ -11,31 +11,23 @@
  * Before the version is created, some writes go through other phases:
  *
  *  - `asking`: R replicas report which versions of the key they hold. There are three reasons to ask:
- *    - A write with `replace` uses the merged version clock of the replicas as its context. This clock covers every
- *      write that was acknowledged before (while R + W > N and quorums are strict).
+ *    - A write with `replace` replaces all earlier writes. So its context is the merged version vector of the replicas,
+ *      which covers every write that was acknowledged before (while R + W > N and quorums are strict).
  *    - Another coordinator may have made the write already. If a replica knows the request id, the existing version
  *      is read and replicated, and no second version is created.
- *    - This node seems to reach fewer than W nodes. If fewer than R replicas answer, it creates no version.
+ *    - This node seems to reach fewer than W nodes. If fewer than R replicas answer, it creates no version, because
+ *      the client's retry could create a second one at another node.
  *  - `catching-up`: the client has seen versions that the local replica lacks. The replica first fetches them.
  *
- * An increment is created at most once, and so is a new time of expiry. If a node may have created the version, no
- * other node is asked to. The write then waits for that node until its deadline.
- *
- * @module
+ * A write that increments a number or changes an expiry time must not be made twice. So if a node may have created the
+ * version, no other node is asked, and the write waits for that node until its deadline.
  */
 
 import { EMPTY_CLOCK } from "../objects/clock.ts";
 import { decodeObject, encodeObject } from "../objects/codec.ts";
 import { decodeSeen, encodeContext, type Seen } from "../objects/context.ts";
 import type { NodeId } from "../objects/ids.ts";
-import {
-  knows,
-  seenAfter,
-  seenIn,
-  type SiblingValue,
-  type StoredObject,
-  valueOf,
-} from "../objects/object.ts";
+import { knows, seenAfter, seenIn, type StoredObject, valueOf } from "../objects/object.ts";
 import { counted } from "../objects/tally.ts";
 import type { MintAnswer, ReadAnswer, WriteAnswer } from "../replica_store/protocol.ts";
 import type { Coordinator } from "./coordinator.ts";
@@ -47,32 +39,30 @@ import type { Failure, FailureCode, PutOutcome, PutRequest } from "./protocol.ts
 import { Replication, type Version } from "./replication.ts";
 import { LOST_MS } from "./resend.ts";
 
-/** The conditions under which a write succeeds. */
 export interface PutTerms extends ReadTerms {
-  /** How many replicas must answer in the phase `asking`. */
+  /** How many replicas must answer if the write first asks them which versions exist. */
   readonly r: number;
 }
 
-/** How long the phase `catching-up` waits for answers of the other replicas. */
+/** How long this node waits for versions that it lacks, before it creates a new version. */
 const CATCH_UP_MS = 100;
 
 /** After these failures, no other node is tried, because it would fail in the same way. */
 const FINAL = ["bad-context", "too-many-siblings", "too-large", "not-a-number", "bad-request", "timeout"];
 
-/**
- * The phase of a write. `work` keeps track of the requests of this phase and their answers. `isMade`: a replica is
- * known to have the write already, so the replicas are asked for the object with its values.
- */
+/** The phase of a write. `work` keeps track of the requests of this phase and their answers. */
 type Phase =
   | Asking
   | { readonly name: "creating"; readonly work: Creation }
   | { readonly name: "catching-up"; readonly work: KeyRead }
-  | { readonly name: "replicating"; readonly work: Replication; readonly seen: Seen }
+  /** `success`: the outcome for the client, once W replicas have the version. */
+  | { readonly name: "replicating"; readonly work: Replication; readonly success: PutOutcome }
   | { readonly name: "answered"; readonly work: null };
 interface Asking {
   readonly name: "asking";
   readonly work: KeyRead;
   readonly coordinator: NodeId;
+  /** Whether a replica already has this write. Then the replicas are asked again, for the object with its values. */
   readonly isMade: boolean;
 }
 
@@ -85,31 +75,24 @@ export class PutUnderWay {
   /** Whether a replica has a newer ring than this node. The write starts again when that ring arrives here. */
   outdated = false;
   #phase!: Phase;
-  /** The partition of the key and the nodes that take part in the write, in the ring that the write uses. */
   place!: Place;
   /** The nodes that were asked to create the version, in order. */
   tried: NodeId[] = [];
   /** The owner for which this node keeps the write as a hint; null if this node does not stand in for an owner. */
   #standsInFor: NodeId | null = null;
-  /** The request from which the version is created. With `replace`, its context comes from the replicas. */
-  #toCreate: PutRequest;
   /** Whether some node may have stored the write. If so, a failure of the write is never `definite`. */
   #inDoubt = false;
   #lastFailure: Failure | null = null;
-  /** The new number, if the write is an increment and was created. */
-  #sum: readonly SiblingValue[] | null = null;
-  readonly #coordinator: Pick<Coordinator, "nodes" | "renew" | "answer">;
   readonly nodes: Nodes;
 
+  /** @param request the client's request. With `replace`, its context is unknown until the replicas have answered */
   constructor(
-    readonly request: PutRequest,
+    public request: PutRequest,
     readonly terms: PutTerms,
     public ticket: number,
-    coordinator: Pick<Coordinator, "nodes" | "renew" | "answer">,
+    readonly coordinator: Pick<Coordinator, "nodes" | "renew" | "answer">,
   ) {
-    this.#coordinator = coordinator;
     this.nodes = coordinator.nodes;
-    this.#toCreate = request;
     this.begunAt = this.nodes.now();
   }
 
@@ -119,10 +102,6 @@ export class PutUnderWay {
     this.tried = [];
     this.place = this.nodes.placeOf(this.request.key);
     this.#tryNext();
-  }
-
-  get epoch(): number {
-    return this.place.epoch;
   }
 
   /** Whether a node was asked to create the version and has not answered yet. */
@@ -135,10 +114,8 @@ export class PutUnderWay {
     return this.#phase === ANSWERED;
   }
 
-  // --- choosing the node that creates the version ------------------------------------------------------------
-
   #tryNext(): void {
-    const { nodes, nodes: { self }, place: { replicas } } = this;
+    const { nodes, nodes: { self }, place: { replicas, recipients } } = this;
     const coordinator = nodes.core.nextCoordinator(this);
     if (coordinator === undefined) return this.#giveUp();
     if (this.tried.push(coordinator) > 1) nodes.counts.failovers++;
@@ -146,13 +123,11 @@ export class PutUnderWay {
     this.#standsInFor = isSelf && !replicas.includes(self)
       ? replicas.find((id) => nodes.isDown(id)) ?? replicas[0]!
       : null;
-    // In three cases, first ask the replicas which versions they hold:
-    //  - The write has `replace`. Ask now, and not on the node to which the write may be forwarded. If the write were
-    //    delayed on the way, that node would find newer writes, too, and replace them.
-    //  - Another node may have made the write already.
-    //  - This node seems to be cut off. Then it must create no version, because the client's retry could create a
-    //    second one at another node.
-    if (this.#toCreate.replace || isSelf && (this.#isAgain || isCutOff(this))) this.#ask(coordinator);
+    // With `replace`, this node asks the replicas for their version vectors before it forwards the write. If the other
+    // node asked them, a write that is delayed on the way would also replace newer writes.
+    const isAlone = recipients.length === 1 && recipients[0] === self;
+    const asksForContext = this.request.replace && !isAlone;
+    if (asksForContext || isSelf && (this.#isAgain || isCutOff(this))) this.#ask(coordinator);
     else this.#createAt(coordinator);
   }
 
@@ -162,9 +137,9 @@ export class PutUnderWay {
   }
 
   /**
-   * Whether the version must not be created twice. An increment would count twice. A new time of expiry copies the
-   * increments that its node holds (`objects/tally.ts`). If there were two such versions, one would replace the other,
-   * and the increments in it.
+   * Whether the version must not be created twice. An increment would be added twice. A change of the expiry time also
+   * copies the increments that the node knows (`objects/tally.ts`). If two nodes made such copies, one copy would
+   * replace the other, and increments could be lost.
    */
   get #isOnce(): boolean {
     const { adds, ageMs, value } = this.request;
@@ -172,36 +147,26 @@ export class PutUnderWay {
   }
 
   #giveUp(): void {
-    const failure = this.#lastFailure ?? {
-      ok: false,
-      code: "unavailable",
-      message: this.request.forwarded
-        ? "this node is not an owner of the key"
-        : "no owner of the key can be reached",
-      definite: true,
-    };
-    this.#answer({ ...failure, definite: failure.definite && !this.#inDoubt });
+    const message = this.request.forwarded
+      ? "this node is not an owner of the key"
+      : "no owner of the key can be reached";
+    this.#fail(this.#lastFailure ?? { code: "unavailable", message, definite: true });
   }
 
-  // --- creating the version ----------------------------------------------------------------------------------
-
-  /**
-   * Asks a node to create the version. If `caughtUp` is true, the node creates the version even if it lacks writes that
-   * the client has seen.
-   */
+  /** Asks a node to create the version. With `caughtUp`, the node need not have all writes that the client has seen. */
   #createAt(coordinator: NodeId, caughtUp = false): void {
     if (this.#isOnce && this.#inDoubt) {
       const message = "the change may have been made, so it is not repeated";
-      return this.#answer({ ok: false, code: "timeout", message, definite: false });
+      return this.#fail({ code: "timeout", message, definite: false });
     }
-    this.outdated = false; // if the ring is too old, the node refuses the write with `wrong-epoch`
+    this.outdated = false; // try this ring again; if it is too old, the node answers `wrong-epoch`
     const { nodes, ticket, terms: { needed: w, sloppy }, place: { partition, epoch, replicas } } = this;
     this.#phase = { name: "creating", work: new Creation(this, coordinator) };
     this.request.span?.note("coordinators", nodes.nameOf(coordinator));
     const isSent = coordinator === nodes.self
-      ? nodes.create({ ...this.#toCreate, ticket, partition, epoch, caughtUp }, this.#standsInFor)
+      ? nodes.create({ ...this.request, ticket, partition, epoch, caughtUp }, this.#standsInFor)
       : nodes.forward(coordinator, {
-        ...this.#toCreate,
+        ...this.request,
         w,
         sloppy,
         forwarded: true,
@@ -222,10 +187,9 @@ export class PutUnderWay {
     const { code, message, definite } = answer;
     if (code === "wrong-epoch") this.outdated = true;
     else if (code === "behind") this.#catchUp();
-    else if (FINAL.includes(code)) {
-      this.#answer({ ok: false, code: code as FailureCode, message, definite: !this.#inDoubt });
-    } else {
-      // Clients do not know all codes of the store. Report the unknown ones as `unavailable`.
+    else if (FINAL.includes(code)) this.#fail({ code: code as FailureCode, message, definite });
+    else {
+      // Clients do not know all failure codes of the replica store. Report the unknown ones as `unavailable`.
       const seen: FailureCode = code === "ring-changing" || code === "overloaded" ? code : "unavailable";
       this.#lastFailure = { ok: false, code: seen, message, definite };
       this.#tryNext();
@@ -240,42 +204,42 @@ export class PutUnderWay {
     if (isAwaited) phase.work.onAnswer();
     if (outcome.ok) return this.#answer(outcome);
     if (!outcome.definite) this.#inDoubt = true;
-    if (FINAL.includes(outcome.code)) return this.#answer({ ...outcome, definite: !this.#inDoubt });
+    if (FINAL.includes(outcome.code)) return this.#fail(outcome);
     this.#lastFailure = outcome;
     if (isAwaited) this.#tryNext();
   }
 
-  // --- replicating the version -------------------------------------------------------------------------------
-
   /** Sends the merged object to all replicas. `isStored`: this node's store has the object already. */
-  #replicate({ object, stamp }: Omit<Version, "key" | "ticket">, seen: Seen, isStored: boolean): void {
-    const { ticket, terms, request: { key, span } } = this;
+  #replicate({ object, stamp }: Pick<Version, "object" | "stamp">, seen: Seen, isStored: boolean): void {
+    const { ticket, terms, request: { key, span, adds } } = this;
     const version = { key, object, stamp, ticket };
-    if (this.request.adds) this.#sum = [valueOf(counted(decodeObject(object).siblings))];
     const standsInFor = isStored ? this.#standsInFor : null;
     const work = new Replication(this.nodes, version, terms, { isStored, standsInFor, span });
     this.place = work.place; // the ring may have changed
-    this.#phase = { name: "replicating", work, seen };
+    const context = encodeContext(seen, key, this.place.ring.clusterId);
+    const success: PutOutcome = adds
+      ? { ok: true, context, values: [valueOf(counted(decodeObject(object).siblings))] }
+      : { ok: true, context };
+    this.#phase = { name: "replicating", work, success };
     this.#conclude();
   }
 
-  #endReplication(work: Replication, seen: Seen): void {
+  #endReplication(work: Replication, success: PutOutcome): void {
     const outcome = work.outcome();
     if (outcome === "enough") {
       if (work.quorum.isSloppy) this.nodes.counts.sloppyPuts++;
-      const context = encodeContext(seen, this.request.key, this.place.ring.clusterId);
-      this.#answer({ ok: true, context, ...(this.#sum && { values: this.#sum }) });
-    } else if (outcome !== null && !this.outdated) {
-      this.#answer({ ok: false, ...outcome, definite: outcome.definite && !this.#inDoubt });
-    }
+      this.#answer(success);
+    } else if (outcome !== null && !this.outdated) this.#fail(outcome);
+  }
+
+  #fail(failure: Omit<Failure, "ok">): void {
+    this.#answer({ ...failure, ok: false, definite: failure.definite && !this.#inDoubt });
   }
 
   #answer(outcome: PutOutcome): void {
     this.#phase = ANSWERED;
-    this.#coordinator.answer(this, outcome);
+    this.coordinator.answer(this, outcome);
   }
-
-  // --- events ------------------------------------------------------------------------------------------------
 
   onReplicaRead(replica: NodeId, answer: ReadAnswer): void {
     const phase = this.#phase;
@@ -308,7 +272,7 @@ export class PutUnderWay {
     const phase = this.#phase;
     if (phase.name === "asking") this.#endQuestion(phase);
     else if (phase.name === "catching-up") this.#endCatchUp(phase.work);
-    else if (phase.name === "replicating") this.#endReplication(phase.work, phase.seen);
+    else if (phase.name === "replicating") this.#endReplication(phase.work, phase.success);
     else if (phase.name === "creating" && phase.work.isAbandoned && !this.#isOnce) {
       this.#inDoubt = true;
       this.#tryNext();
@@ -323,9 +287,6 @@ export class PutUnderWay {
     this.#answer({ ok: false, ...this.nodes.core.expiry(answered, this.terms.needed) });
   }
 
-  // --- asking the replicas -----------------------------------------------------------------------------------
-
-  /** Asks the replicas what they hold of the key. `isMade`: a replica is known to have this write already. */
   #ask(coordinator: NodeId, isMade = false): void {
     this.#phase = {
       name: "asking",
@@ -347,9 +308,13 @@ export class PutUnderWay {
     const state = question.state();
     if (state === "open" || state === "impossible" && this.outdated) return;
     const found = question.quorum.response();
-    // If any replica knows this write, the write was made already.
-    if (found !== null && knows(found, this.#toCreate.requestId)) {
-      return isMade ? this.#finish(found, question.quorum.stamp) : this.#onMade(coordinator);
+    if (found !== null && knows(found, this.request.requestId)) {
+      if (isMade) return this.#finish(found, question.quorum.stamp);
+      // Another coordinator has made this write. Read the object with its values, to replicate it. This node must not
+      // create a second version: with `replace`, only the first coordinator knows which versions the write replaces.
+      this.#inDoubt = true;
+      this.coordinator.renew(this); // a new request number: late answers without values are ignored
+      return this.#ask(coordinator, true);
     }
     if (state === "enough" && !isMade) return this.#onKnown(found, coordinator);
     if (this.#isAgain && question.isAwaited) return; // a node that has not answered yet may know this write
@@ -357,46 +322,29 @@ export class PutUnderWay {
     const message = isMade ? "a replica that has the write cannot be read now" : shortage;
     const needed = this.terms.r;
     this.#lastFailure = { ok: false, code: "quorum-unmet", message, definite: true, answered, needed };
-    if (isMade || this.#toCreate.replace) return this.#giveUp();
-    // Do not try nodes that did not answer the question: they would not take the write, either.
+    if (isMade || this.request.replace) return this.#giveUp();
+    // Do not ask the silent nodes to create the version: they would not answer, either.
     this.tried.push(...this.place.replicas.filter((node) => question.isLost(node)));
     this.#tryNext();
   }
 
-  /**
-   * Called when another coordinator has made this write already. Reads the object with its values, to replicate it.
-   * This node must not create a second version: if the write has `replace`, only the first coordinator knows which
-   * versions it replaces.
-   */
-  #onMade(coordinator: NodeId): void {
-    this.#inDoubt = true;
-    this.#coordinator.renew(this); // late answers without values get the old ticket, and are ignored
-    this.#ask(coordinator, true);
-  }
-
   /** Replicates a write that another coordinator has made, so that W replicas have it. */
   #finish(found: StoredObject, stamp: number): void {
-    const { key, context, requestId } = this.#toCreate;
+    const { key, context, requestId } = this.request;
     const before = context && decodeSeen(context, key, this.place.ring.clusterId);
     const seen = seenAfter(found, before ?? { clock: EMPTY_CLOCK }, requestId);
     this.#replicate({ object: encodeObject(found), stamp }, seen, false);
   }
 
-  /**
-   * Called when R replicas have answered, and none has this write. `known` is their merged object; null if no replica
-   * has the key.
-   */
+  /** Called when R replicas have answered, and none has this write. `known` is the merge of their objects. */
   #onKnown(known: StoredObject | null, coordinator: NodeId): void {
-    const { replace, key } = this.#toCreate;
-    if (known !== null && replace) {
-      const context = encodeContext(seenIn(known), key, this.place.ring.clusterId);
-      this.#toCreate = { ...this.#toCreate, context };
-    }
-    this.#toCreate = { ...this.#toCreate, replace: false };
+    const { replace, key } = this.request;
+    const context = known !== null && replace
+      ? encodeContext(seenIn(known), key, this.place.ring.clusterId)
+      : this.request.context;
+    this.request = { ...this.request, context, replace: false };
     this.#createAt(coordinator);
   }
-
-  // --- catching up -------------------------------------------------------------------------------------------
 
   /**
    * Called when the client has seen writes that this node has never held. Fetches them from the other replicas before
@@ -405,22 +353,17 @@ export class PutUnderWay {
    * until the replicas have synchronized.
    */
   #catchUp(): void {
-    // Late answers from the phase `asking` have no values, and must not be stored. After `renew`, they are ignored.
-    this.#coordinator.renew(this);
+    this.coordinator.renew(this); // a new request number: late answers without values are ignored
     const terms = { ...this.terms, needed: this.place.replicas.length };
     const work = this.#read(terms, false);
     this.#phase = { name: "catching-up", work };
     this.#endCatchUp(work);
   }
 
-  /**
-   * When all replicas have answered or the time is up, stores their merged object on this node, and creates the
-   * version.
-   */
+  /** When all replicas have answered or the time is up, stores their merged object here, and creates the version. */
   #endCatchUp(read: KeyRead): void {
     const { self } = this.nodes;
-    // If no other replica answers, this node may be cut off. Then it must create no version, because the client's retry
-    // could create a second one at another node.
+    // If no other replica answers, this node may be cut off. Then it must create no version.
     const isAnswerMissing = !read.isHeard && this.terms.needed > 1 && this.place.replicas.length > 1;
     const patienceMs = CATCH_UP_MS + (isAnswerMissing ? LOST_MS : 0);
     if (read.isAwaited && this.nodes.now() < read.askedAt + patienceMs) return;

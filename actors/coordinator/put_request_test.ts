@@ -71,6 +71,7 @@ function begin(
     lost,
     nameOf: (node: NodeId) => node,
     isDown: () => false,
+    patienceMs: () => 0,
     silentMs: (_: NodeId, askedAt: number) => world.now - askedAt,
     probe: (node: NodeId) => void world.probed.push(node),
     isLost: (node: NodeId, askedAt: number, patienceMs = LOST_MS) =>
@@ -172,7 +173,14 @@ Deno.test("put: a write that replaces all values takes its context from the merg
   assertEquals(decodeSeen(minted[0]!.context!, KEY, CLUSTER)?.clock, [{ actor: ACTOR, counter: 4 }]);
 });
 
-Deno.test("put: a write that replaces all values reads its context before it is forwarded, so it spares later writes", () => {
+Deno.test("put: the only replica of a key need not ask itself which versions a write replaces", () => {
+  const { said, minted } = begin([SELF], { replace: true });
+  assertEquals([said, minted[0]?.replace], [["mint"], true]);
+  assertEquals(begin([OTHERS[0]!], { replace: true }).said, ["ask cd"]);
+  assertEquals(begin([SELF], { replace: true, again: true }).said, ["ask ab"]);
+});
+
+Deno.test("put: a write that replaces all values reads its context before it is forwarded, so it does not replace later writes", () => {
   const { put, said, forwarded } = begin(OTHERS, { replace: true, requestId: "56".repeat(16) });
   assertEquals([said, forwarded], [["ask cd", "ask ef"], []]);
   for (const replica of OTHERS) put.onReplicaRead(replica, { ok: true, object: object("old", 4) });
@@ -383,7 +391,7 @@ Deno.test("put: if a write cannot be sent to one coordinator, the next one is tr
   assertEquals(begin(OTHERS).world.counts.failovers, 0);
 });
 
-Deno.test("put: after this node has forwarded a write, it does not send out a late version of its own", () => {
+Deno.test("put: once this node has forwarded a write, a version that its own store creates late is not sent to replicas", () => {
   const { put, said, forwarded, world } = begin(ALL);
   world.now = 500;
   put.onSweep(world.now);
@@ -611,7 +619,7 @@ Deno.test("put: silent replicas and stand-ins are sent the write again, then a n
   assertEquals(world.outcome?.ok === false && world.outcome.code, "quorum-unmet");
 });
 
-Deno.test("put: the acknowledgement of a stand-in counts only after the last replica has been silent for 250 ms", () => {
+Deno.test("put: the acknowledgement of a stand-in counts only when the last missing replica has been silent for 250 ms", () => {
   const isDown = (node: NodeId) => node === OTHERS[1];
   const known = { isDown, standIns: [NEW] };
   const { put, world } = begin(ALL, { w: 2, sloppy: true }, [], known);
@@ -627,7 +635,7 @@ Deno.test("put: a replica that is busy or refuses the partition gets no stand-in
   const { put, said, world } = begin(ALL, { w: 3 }, [], known);
   put.onReplicaWrote(SELF, KEPT); // a late answer to an earlier attempt
   made(put);
-  put.onReplicaWrote(OTHERS[0]!, { ok: false, code: "wrong-epoch", epoch: put.epoch, definite: true });
+  put.onReplicaWrote(OTHERS[0]!, { ok: false, code: "wrong-epoch", epoch: put.place.epoch, definite: true });
   assertEquals(said.length, 3);
   assertEquals(world.outcome?.ok, false);
   const busy = begin(ALL, { w: 2 }, [], known);
@@ -653,7 +661,7 @@ Deno.test("put: a request that has failed ignores later answers", () => {
   assertEquals([world.answers, world.outcome?.ok], [1, false]);
 });
 
-Deno.test("put: if W is 2, a node that catches up waits longer for the first answer of another replica", () => {
+Deno.test("put: if W is 2, a node that lacks writes waits longer for other replicas before it forwards the write", () => {
   const { put, forwarded, world } = begin(ALL, { w: 2 });
   put.onMinted(BEHIND);
   put.onReplicaRead(SELF, { ok: true, object: null });

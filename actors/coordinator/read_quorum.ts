@@ -2,8 +2,8 @@
  * Collects the answers of the replicas to a read, and decides whether they are enough (Dynamo, sections 4.5 and 4.7).
  * It sends no messages and has no clock. It is modelled on Riak's `riak_kv_get_core`.
  *
- * The obvious way to read from R replicas is to wait until R of them agree. But after one replica has missed a write,
- * three replicas may answer v2, v1 and nothing. No two of them agree, so the read fails, although the data is there.
+ * The obvious way to read from R replicas is to wait until R of them agree. But after replicas have missed writes,
+ * three of them may answer v2, v1 and nothing. No two of them agree, so the read fails, although the data is there.
  * Versions solve this. Among any R replicas, at least one took part in the last acknowledged write (R + W > N). So
  * every answer counts, and the merge of R answers contains that write and all writes that were concurrent with it.
  *
@@ -18,8 +18,6 @@
  * While a partition moves from some owners to others, a read asks the list of owners that holds every acknowledged
  * write (`actors/ring_manager/moves.ts`). This is the old list until every new owner has a verified copy. From then
  * on it is the new list, because every write since the copy began also needed W new owners, without stand-ins.
- *
- * @module
  */
 
 import { equalBytes } from "../runtime/bytes.ts";
@@ -29,37 +27,31 @@ import { decodeObject, encodeObject, ObjectFormatError } from "../objects/codec.
 import type { ReadAnswer } from "../replica_store/protocol.ts";
 import type { EncodedObject, NodeId } from "../objects/ids.ts";
 
-/** The nodes that a quorum asks, and how many of them must succeed. */
 export interface QuorumOptions {
-  /** How many replicas must succeed, at least 1. */
+  /** How many of the replicas must succeed, at least 1. */
   readonly needed: number;
   readonly replicas: readonly NodeId[];
 }
 
-/** A stale replica, and the object that must be sent to it. */
+/** A stale replica, and the merge of all answers, which must be sent to it. */
 export interface Repair {
   readonly replica: NodeId;
-  /** The merge of all answers. */
   readonly object: EncodedObject;
 }
 
-/** A decoded object. Answers with equal bytes share one. */
+/** The object in an answer. If several answers contain equal objects, it is decoded only once. */
 interface Held {
   readonly bytes: EncodedObject;
   readonly object: StoredObject;
 }
 
-/**
- * The meaning of a node's answer. `silent`: the answer does not say whether the node has the key, and no other answer
- * will follow.
- */
+/** The meaning of a node's answer. `silent`: the answer does not say whether the node has the key. */
 type Finding = Held | "nothing" | "unreadable" | "silent";
 
 const NOBODY: readonly NodeId[] = [];
+const NO_REPAIRS: readonly Repair[] = [];
 
 /**
- * Collects the answers to one read, merges their objects, and decides whether the answers are enough.
- *
  * @example
  * ```ts
  * import { ReadQuorum } from "./read_quorum.ts";
@@ -81,19 +73,19 @@ export class ReadQuorum {
   #asked: readonly NodeId[];
   /** The answers of the nodes in `#asked`, in the same order. An entry is undefined until the node has answered. */
   readonly #findings: (Finding | undefined)[] = [];
-  /** Replicas that are probably down. */
+  /** The meaning of the first answer. `#isMixed`: whether any other answer has a different meaning. */
+  #first: Finding | undefined;
+  #isMixed = false;
   #doubted = NOBODY;
-  /** How many replicas have answered. */
   #heard = 0;
-  /** How many replicas have answered successfully. */
   #counted = 0;
-  /** The merge of all answers so far. */
   #merged: Held | null = null;
-  #stamp = Infinity;
+  /** The earliest round of tombstone collection in which one of the merged objects was read or created. */
+  stamp = Infinity;
 
   /** Creates a quorum that has no answers yet. @throws {RangeError} when `needed` is less than 1. */
   constructor({ needed, replicas }: QuorumOptions) {
-    if (!(needed >= 1)) throw new RangeError(`a quorum of ${needed}`);
+    if (!(needed >= 1)) throw new RangeError(`a quorum needs at least 1 node, not ${needed}`);
     this.#needed = needed;
     this.#replicas = this.#asked = replicas;
   }
@@ -103,7 +95,7 @@ export class ReadQuorum {
     this.#asked = [...this.#asked, ...standIns];
   }
 
-  /** Marks a replica as probably down, so that a hint may count for it. */
+  /** Marks a replica as probably down, so that a hint may count in its place. */
   doubt(replica: NodeId): void {
     this.#doubted = [...this.#doubted, replica];
   }
@@ -113,22 +105,18 @@ export class ReadQuorum {
     const index = this.#asked.indexOf(node);
     if (index < 0 || this.#findings[index] !== undefined) return;
     const finding = this.#findings[index] = this.#meaningOf(answer);
+    this.#isMixed ||= finding !== (this.#first ??= finding);
     if (index >= this.#replicas.length) return;
     this.#heard++;
     if (answer.ok && finding !== "unreadable") this.#counted++;
   }
 
-  /** How many replicas succeeded, plus the hints that may count for other replicas. */
+  /** How many replicas succeeded, plus the hints that may count in place of other replicas. */
   get answered(): number {
     const hints = this.#findings.slice(this.#replicas.length).filter((finding) =>
       typeof finding === "object"
     );
     return Math.min(this.#replicas.length, this.#counted + hints.length);
-  }
-
-  /** The lowest stamp (collection round) of the objects that were merged into {@link response}. */
-  get stamp(): number {
-    return this.#stamp;
   }
 
   enough(): boolean {
@@ -143,7 +131,7 @@ export class ReadQuorum {
     return this.possible(isLost) < this.#needed;
   }
 
-  /** How many replicas have answered or may still answer. Hints that may count for other replicas are included. */
+  /** How many replicas have answered or may still answer. Hints may count in place of replicas. */
   possible(isLost: (node: NodeId) => boolean = () => false): number {
     let possible = this.answered;
     for (let index = 0; index < this.#asked.length; index++) {
@@ -156,7 +144,6 @@ export class ReadQuorum {
     return this.#replicas.filter((_, index) => this.#findings[index] === undefined);
   }
 
-  /** Nodes that may hold hints and have not answered. */
   silentStandIns(): readonly NodeId[] {
     const first = this.#replicas.length;
     return this.#asked.slice(first).filter((_, index) => this.#findings[first + index] === undefined);
@@ -173,7 +160,8 @@ export class ReadQuorum {
   }
 
   /** The replicas that answered and are stale, each with the object to send. A damaged copy counts as stale. */
-  repairs(): Repair[] {
+  repairs(): readonly Repair[] {
+    if (!this.#isMixed) return NO_REPAIRS;
     const repairs: Repair[] = [];
     for (let index = 0; index < this.#replicas.length; index++) {
       if (this.#isStale(index)) {
@@ -195,8 +183,9 @@ export class ReadQuorum {
       return answer.code === "unreadable" ? "unreadable" : "silent";
     }
     if (answer.object === null) return "nothing";
-    // Include the stamps of damaged objects, too. A stamp that is too low is safe; a stamp that is too high is not.
-    this.#stamp = Math.min(this.#stamp, answer.stamp ?? 0);
+    // The merged object gets the earliest round of tombstone collection (stamp) of all answers, even of damaged ones.
+    // If the round is too early, replicas refuse the object. If it were too late, a deleted value could come back.
+    this.stamp = Math.min(this.stamp, answer.stamp ?? 0);
     const bytes = answer.object;
     for (const finding of this.#findings) {
       if (typeof finding === "object" && equalBytes(finding.bytes, bytes)) return finding;

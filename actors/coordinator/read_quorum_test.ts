@@ -238,7 +238,7 @@ const v1 = minted(null, "v1", 1);
 const v2 = minted(v1, "v2", 2, v1.clock);
 const ok = (object: StoredObject | null): ReadAnswer => answerOf(object, "ok");
 
-Deno.test("read quorum: with R = 2, a read that finds v2, v1 and no value returns v2, although no two replicas agree", () => {
+Deno.test("read quorum: with R = 2, if the replicas return v2, v1 and nothing, the read returns v2, although no two answers agree", () => {
   for (const order of [[v2, v1, null], [v1, null, v2], [null, v1, v2]]) {
     const quorum = new ReadQuorum({ needed: 2, replicas: ["a", "b", "c"] });
     const rldb = new CountsIdenticalReplies({ needed: 2, replicas: ["a", "b", "c"] });

@@ -2,11 +2,9 @@
  * The replication of one version (Dynamo, sections 4.5 and 4.6). The merged object is sent to all owners of the
  * key, and W of them must have it on stable storage.
  *
- * If an owner is believed to be down, is lost or stays silent, the next healthy node keeps the object for it as a hint
- * (`../handoff/`). The quorum decides whether this stand-in counts. Strict writes leave hints, too, but do not count
- * them.
- *
- * @module
+ * If an owner seems to be down or does not answer, the next healthy node keeps the object for it as a hint
+ * (`../handoff/`). A sloppy write can count this stand-in in place of the owner. A strict write also leaves hints, but
+ * never counts them.
  */
 
 import type { NodeId } from "../objects/ids.ts";
@@ -18,14 +16,11 @@ import type { Place } from "./place.ts";
 import { carryMs, LOST_MS, Resend } from "./resend.ts";
 import type { WriteFailure, WriteQuorum } from "./write_quorum.ts";
 
-/**
- * The object to replicate, and the ticket: the number by which the coordinator finds the request when an answer
- * arrives.
- */
+/** The object to replicate. Replicas answer with the same `ticket`, by which the coordinator finds the request. */
 export type Version = Pick<ReplicaWrite, "key" | "object" | "stamp" | "ticket">;
 
 /** The state of a write when its replication begins. */
-export interface ReplicationOptions {
+interface ReplicationOptions {
   /** Whether this node's store has the object already. */
   readonly isStored: boolean;
   /** The owner for which this node keeps the object as a hint; null if this node does not stand in for an owner. */
@@ -33,37 +28,33 @@ export interface ReplicationOptions {
   readonly span: OpenSpan | undefined;
 }
 
-/** After this time, a write that is not acknowledged yet checks whether its replicas still answer anything. */
+/** After this time, a write fails as soon as too few of its replicas can be expected to answer. */
 const LATE_MS = 100;
 const UNSENT: WriteAnswer = { ok: false, code: "unavailable", definite: true };
 const LOST: WriteAnswer = { ok: false, code: "unavailable", definite: false };
 
-/** The replication of one version while it is under way. */
 export class Replication {
   readonly place: Place;
   readonly quorum: WriteQuorum;
-  readonly #nodes: Nodes;
   readonly #write: ReplicaWrite;
-  readonly #resend: Resend;
+  /** When to send the object to silent nodes again. Null until the write has taken `LATE_MS`. */
+  #resend: Resend | null = null;
   readonly #sentAt: number;
-  readonly #isPatient: boolean;
-  /** Whether nothing has gone wrong yet, so that every replica may still answer. */
+  /** False once any answer is late, missing or a refusal. While it is true, enough replicas can still answer. */
   #isHopeful: boolean;
-  readonly #span: OpenSpan | undefined;
 
-  /** Sends the object to all owners. */
   constructor(
-    nodes: Nodes,
+    readonly nodes: Nodes,
     version: Version,
-    { needed, sloppy, patient = false }: ReadTerms,
-    options: ReplicationOptions,
+    readonly terms: ReadTerms,
+    readonly options: ReplicationOptions,
   ) {
+    const { needed, sloppy } = terms;
     const { isStored, standsInFor, span } = options;
     const { partition, epoch, replicas, others, recipients } = this.place = nodes.placeOf(version.key);
-    const write = { ...version, partition, epoch, from: nodes.self };
-    this.#nodes = nodes;
+    const { key, object, stamp, ticket } = version;
+    const write = { key, object, stamp, ticket, partition, epoch, from: nodes.self };
     this.#write = span === undefined ? write : { ...write, trace: span.trace };
-    this.#span = span;
     // While a cluster grows, a partition may have fewer than W owners. Then all of them must acknowledge the write.
     const quorum = { needed: Math.min(needed, replicas.length), replicas, sloppy };
     this.quorum = nodes.core.writeQuorum(
@@ -73,8 +64,6 @@ export class Replication {
     );
     if (standsInFor !== null) this.quorum.standIn(nodes.self, standsInFor);
     this.#sentAt = nodes.now();
-    this.#resend = new Resend(this.#sentAt, version.object.length);
-    this.#isPatient = patient;
     this.#isHopeful = nodes.areAllThere;
     for (const replica of recipients) {
       if (nodes.isDown(replica)) this.quorum.doubt(replica);
@@ -109,15 +98,18 @@ export class Replication {
 
   /** Sends the object again to nodes whose answers may be lost. */
   onSweep(nowMs: number): void {
-    if (nowMs >= this.#sentAt + LATE_MS) this.#isHopeful = false;
+    if (nowMs < this.#sentAt + LATE_MS) return;
+    this.#isHopeful = false;
+    const { length } = this.#write.object;
+    this.#resend ??= new Resend(this.#sentAt, length, this.nodes.patienceMs(this.place.recipients));
     if (!this.#resend.isDue(nowMs)) return;
     for (const replica of this.quorum.silent()) {
       this.quorum.doubt(replica);
-      this.#span?.note("sent_again", this.#nodes.nameOf(replica));
-      this.#nodes.write(replica, this.#write);
+      this.options.span?.note("sent_again", this.nodes.nameOf(replica));
+      this.nodes.write(replica, this.#write);
     }
     for (const [standIn, replica] of this.quorum.silentStandIns()) {
-      this.#nodes.keepHint(standIn, replica, this.#write);
+      this.nodes.keepHint(standIn, replica, this.#write);
     }
     this.#findStandIns(true);
   }
@@ -125,7 +117,7 @@ export class Replication {
   /** Whether a node has been silent for so long that it counts as lost. */
   #isLost(node: NodeId): boolean {
     const patienceMs = LOST_MS + carryMs(this.#write.object.length);
-    return this.#nodes.isLost(node, this.#sentAt, patienceMs) && !this.#isPatient;
+    return this.nodes.isLost(node, this.#sentAt, patienceMs) && !this.terms.patient;
   }
 
   /**
@@ -133,13 +125,13 @@ export class Replication {
    * replica gets another stand-in if its first one has not answered.
    */
   #findStandIns(impatient = false): void {
-    const nodes = this.#nodes;
+    const { nodes } = this;
     for (const replica of this.quorum.wanting(impatient)) {
       while (true) {
         const standIn = this.place.nextStandIn((id) => nodes.isDown(id), replica, this.quorum.standIns());
         if (standIn === undefined) return;
         this.quorum.standIn(standIn, replica);
-        this.#span?.note("stand_ins", `${nodes.nameOf(standIn)} for ${nodes.nameOf(replica)}`);
+        this.options.span?.note("stand_ins", `${nodes.nameOf(standIn)} for ${nodes.nameOf(replica)}`);
         if (nodes.keepHint(standIn, replica, this.#write)) break;
         this.quorum.add(standIn, UNSENT);
       }

@@ -4,8 +4,6 @@
  * An answer may be lost with its connection. Sending a request twice does no harm. The delay doubles each time, so
  * that replicas that are slow because of their load do not get more and more requests. The delay is longer for large
  * messages: on a slow link, a second copy would only queue behind the first.
- *
- * @module
  */
 
 /** The delay before the first repetition. Each further delay is twice as long. */
@@ -13,7 +11,6 @@ const RESEND_MS = 250;
 /** A link that carries fewer bytes per millisecond than this counts as broken. The limit is 1 MiB per second. */
 const SLOWEST = 2 ** 20 / 1_000;
 
-/** How long the transfer of this many bytes may take, in milliseconds. */
 export function carryMs(sizeBytes: number): number {
   return sizeBytes / SLOWEST;
 }
@@ -30,9 +27,9 @@ export class Resend {
   #at: number;
   #sizeBytes = 0;
 
-  /** @param nowMs when the request was first sent @param sizeBytes the size of the request */
-  constructor(nowMs: number, sizeBytes = 0) {
-    this.#at = nowMs + RESEND_MS;
+  /** @param nowMs when the request was first sent @param patienceMs how long to wait at least: `Nodes.patienceMs` */
+  constructor(nowMs: number, sizeBytes = 0, patienceMs = 0) {
+    this.#at = nowMs + Math.max(RESEND_MS, patienceMs);
     this.expect(sizeBytes);
   }
 
@@ -43,7 +40,7 @@ export class Resend {
     this.#at += carryMs(more);
   }
 
-  /** Whether to repeat the request now. If so, this also sets the time of the next repetition. */
+  /** Whether to repeat the request now. If so, sets the time of the next repetition. */
   isDue(nowMs: number): boolean {
     if (nowMs < this.#at) return false;
     this.#everyMs *= 2;

@@ -8,7 +8,7 @@ Deno.test("resend: a request is repeated after 250 ms, and each further delay is
   assertEquals(due, [1_250, 1_750, 2_750, 4_750]);
 });
 
-Deno.test("resend: large messages get more time before each repetition, so that copies do not pile up", () => {
+Deno.test("resend: large messages get more time before each repetition, so that repeated messages do not pile up", () => {
   const times = (resend: Resend) => {
     const due: number[] = [];
     for (let now = 0; now < 5_000; now += 50) if (resend.isDue(now)) due.push(now);

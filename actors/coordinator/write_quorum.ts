@@ -12,12 +12,10 @@
  * replicas can be reached, a sloppy write is as safe as a strict one. If fewer than W can be reached, a strict write
  * fails, and a sloppy write counts stand-ins.
  *
- * While a partition moves from some owners to others, a write needs W of the old and W of the new owners. These
- * are two plain quorums that share the answers, like the joint quorum of etcd's raft. During the move, stand-ins do
- * not count: the new owners copy the partition from the old ones, and would miss a write that only stand-ins have
+ * While a partition moves from some owners to others, a write needs W of the old and W of the new owners. These are two
+ * quorums that share the answers, like the joint quorum of etcd's raft. During the move, stand-ins do not count: the
+ * new owners copy the partition from the old ones, and would miss a write that only stand-ins have
  * (`actors/ring_manager/moves.ts`).
- *
- * @module
  */
 
 import type { WriteAnswer } from "../replica_store/protocol.ts";
@@ -25,7 +23,6 @@ import type { NodeId } from "../objects/ids.ts";
 import type { Failure, FailureCode } from "./protocol.ts";
 import type { QuorumOptions } from "./read_quorum.ts";
 
-/** Why a write quorum was not met. */
 export type WriteFailure = Required<Omit<Failure, "ok">>;
 
 /** The failure that is reported for a write whose deadline has passed. The write may have happened all the same. */
@@ -34,8 +31,7 @@ export function expiry(answered: number, needed: number): WriteFailure {
   return { code: "timeout", message, definite: false, answered, needed };
 }
 
-/** The nodes that a write needs, and whether stand-ins may count. */
-export interface WriteQuorumOptions extends QuorumOptions {
+interface WriteQuorumOptions extends QuorumOptions {
   /** The second list of owners, with its own quorum. Absent if the partition does not move. */
   readonly others?: QuorumOptions;
   /** Whether stand-ins may count. Ignored while the partition moves. Default: false. */
@@ -46,8 +42,6 @@ const NOBODY: readonly NodeId[] = [];
 const NO_STAND_INS: ReadonlyMap<NodeId, NodeId> = new Map();
 
 /**
- * Collects the answers to one write, and decides whether they are enough.
- *
  * @example
  * ```ts
  * import { WriteQuorum } from "./write_quorum.ts";
@@ -71,20 +65,20 @@ const NO_STAND_INS: ReadonlyMap<NodeId, NodeId> = new Map();
  * const quorum = new WriteQuorum({ needed: 2, replicas: ["a", "b", "c"], others });
  * assertEquals(quorum.silent(), ["a", "b", "c", "d"]);
  * for (const replica of ["a", "b"]) quorum.add(replica, { ok: true });
- * assert(!quorum.enough()); // of the others only b has it
+ * assert(!quorum.enough()); // among b, c and d, only b has it
  * quorum.add("d", { ok: true });
  * assert(quorum.enough());
  * ```
  */
 export class WriteQuorum {
-  /** The plain quorums that must all be met: one, or two while the partition moves. */
+  /** The quorums that must all be met: one for each list of owners. A partition has two lists while it moves. */
   readonly #quorums: readonly QuorumOptions[];
   /** The replicas of all quorums, without duplicates. */
   readonly #replicas: readonly NodeId[];
   readonly #sloppy: boolean;
-  /** The first answer of each replica and each stand-in. */
-  readonly #answers = new Map<NodeId, WriteAnswer>();
-  /** Replicas that are probably down. */
+  /** The replicas and stand-ins that have answered. Their answers are in `#answers`, in the same order. */
+  readonly #heard: NodeId[] = [];
+  readonly #answers: WriteAnswer[] = [];
   #doubted = NOBODY;
   /** The stand-ins that were asked to keep the write. Maps each one to the replica that it stands in for. */
   #standIns = NO_STAND_INS;
@@ -96,10 +90,12 @@ export class WriteQuorum {
     this.#quorums = others === undefined ? [options] : [options, others];
     this.#replicas = others === undefined ? replicas : [...new Set([...replicas, ...others.replicas])];
     this.#sloppy = sloppy && others === undefined;
-    for (const { needed } of this.#quorums) if (!(needed >= 1)) throw new RangeError(`a quorum of ${needed}`);
+    for (const { needed } of this.#quorums) {
+      if (!(needed >= 1)) throw new RangeError(`a quorum needs at least 1 node, not ${needed}`);
+    }
   }
 
-  /** Marks a replica as probably down, so that a stand-in may count for it. */
+  /** Marks a replica as probably down, so that a stand-in may count in its place. */
   doubt(replica: NodeId): void {
     this.#doubted = [...this.#doubted, replica];
   }
@@ -121,7 +117,7 @@ export class WriteQuorum {
    */
   wanting(impatient = false): readonly NodeId[] {
     if (this.#doubted.length === 0) return NOBODY;
-    const isKept = (node: NodeId) => this.#answers.get(node)?.ok ?? !impatient;
+    const isKept = (node: NodeId) => this.#answerOf(node)?.ok ?? !impatient;
     return this.#replicas.filter((replica) =>
       this.#doubted.includes(replica) && !this.#hasWrite(replica) && !this.#standInsOf(replica).some(isKept)
     );
@@ -130,15 +126,20 @@ export class WriteQuorum {
   /** Adds an answer. Only the first answer of each node counts. Answers of nodes that were not asked are ignored. */
   add(node: NodeId, answer: WriteAnswer): void {
     const isReplica = this.#replicas.includes(node);
-    if (this.#answers.has(node) || !isReplica && !this.#standIns.has(node)) return;
-    this.#answers.set(node, answer);
+    if (this.#heard.includes(node) || !isReplica && !this.#standIns.has(node)) return;
+    this.#heard.push(node);
+    this.#answers.push(answer);
     if (isReplica && answer.ok) this.#acknowledged++;
+  }
+
+  #answerOf(node: NodeId): WriteAnswer | undefined {
+    const index = this.#heard.indexOf(node);
+    return index < 0 ? undefined : this.#answers[index];
   }
 
   /**
    * How many replicas acknowledged the write, including replicas for which a stand-in counts. While the partition
-   * moves, each of its two owner lists has such a number. This is the number of the list that lacks more
-   * acknowledgements.
+   * moves, each of its two lists of owners is counted, and the result is for the list that lacks more acknowledgements.
    */
   get answered(): number {
     const counts = this.#quorums.map(({ needed, replicas }) => {
@@ -149,11 +150,11 @@ export class WriteQuorum {
   }
 
   enough(): boolean {
-    const isSingle = this.#quorums.length === 1; // then the number of acknowledgements decides
+    const isSingle = this.#quorums.length === 1; // the partition does not move
     if (!this.isSloppy && (isSingle || this.#isMet((replica) => this.#hasWrite(replica)))) return true;
     if (!this.#sloppy || this.#standIns.size === 0) return false;
     if (!this.#isMet((replica) => this.#isKept(replica))) return false;
-    const isHopeful = (replica: NodeId) => !this.#answers.has(replica) && !this.#doubted.includes(replica);
+    const isHopeful = (replica: NodeId) => !this.#heard.includes(replica) && !this.#doubted.includes(replica);
     return !this.#isMet((replica) => this.#hasWrite(replica) || isHopeful(replica));
   }
 
@@ -164,13 +165,13 @@ export class WriteQuorum {
 
   /** Whether the quorum can no longer be met. Nodes for which `isLost` is true are not expected to answer. */
   impossible(isLost: (node: NodeId) => boolean = () => false): boolean {
-    const mayHave = (node: NodeId) => this.#answers.get(node)?.ok ?? !isLost(node);
+    const mayHave = (node: NodeId) => this.#answerOf(node)?.ok ?? !isLost(node);
     return !this.#isMet((replica) =>
       mayHave(replica) || this.#sloppy && this.#standInsOf(replica).some(mayHave)
     );
   }
 
-  /** Whether enough replicas of each plain quorum satisfy the predicate. */
+  /** Whether enough replicas in each list of owners satisfy the predicate. */
   #isMet(isSuch: (replica: NodeId) => boolean): boolean {
     for (const { needed, replicas } of this.#quorums) {
       let count = 0;
@@ -181,10 +182,10 @@ export class WriteQuorum {
   }
 
   #hasWrite(node: NodeId): boolean {
-    return this.#answers.get(node)?.ok === true;
+    return this.#answerOf(node)?.ok === true;
   }
 
-  /** Whether a replica has the write, or a stand-in keeps it for the replica and may count. */
+  /** Whether a replica has stored the write. In a sloppy quorum, a stand-in that keeps the write for it is enough. */
   #isKept(replica: NodeId): boolean {
     return this.#hasWrite(replica) ||
       this.#sloppy && this.#standInsOf(replica).some((node) => this.#hasWrite(node));
@@ -196,12 +197,12 @@ export class WriteQuorum {
   }
 
   silent(): readonly NodeId[] {
-    return this.#replicas.filter((replica) => !this.#answers.has(replica));
+    return this.#replicas.filter((replica) => !this.#heard.includes(replica));
   }
 
   /** The stand-ins that have not answered, each with its replica. */
   silentStandIns(): (readonly [standIn: NodeId, replica: NodeId])[] {
-    return [...this.#standIns].filter(([node]) => !this.#answers.has(node));
+    return [...this.#standIns].filter(([node]) => !this.#heard.includes(node));
   }
 
   /** Describes why the quorum is not met. The code is `timeout` if it could still be met by more answers. */
@@ -234,13 +235,13 @@ export class WriteQuorum {
 
   /** The reason with which a node refused the write; null if the node may have stored it. */
   #refusal(node: NodeId): string | null {
-    const answer = this.#answers.get(node);
+    const answer = this.#answerOf(node);
     if (answer === undefined || answer.ok || !answer.definite) return null;
     return answer.code === "wrong-epoch" ? "ring-changing" : answer.code;
   }
 
   #inWords(node: NodeId): string {
-    const answer = this.#answers.get(node);
+    const answer = this.#answerOf(node);
     return `${node.slice(0, 8)} ${answer === undefined ? "no answer yet" : answer.ok ? "ok" : answer.code}`;
   }
 }

@@ -259,7 +259,7 @@ Deno.test("stand-ins: their acknowledgements do not count while a partition move
   assert(!quorum.enough() && quorum.impossible());
 });
 
-Deno.test("write quorum: if old and new owners both lack answers, the error is about the owners that lack more of them", () => {
+Deno.test("write quorum: if too few old and too few new owners have answered, the error names the group that lacks more answers", () => {
   const answered = (replicas: string[], others: QuorumOptions, ...kept: string[]) => {
     const quorum = new WriteQuorum({ needed: 2, replicas, others });
     for (const replica of kept) quorum.add(replica, OK);

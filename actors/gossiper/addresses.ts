@@ -1,10 +1,10 @@
 /**
  * The addresses at which the members can be reached.
  *
- * The ring keeps the address with which a member joined. If members move, the ring cannot follow: a new ring needs a
- * vote, and they cannot vote before they find each other. So each member announces its address together with its start
- * number, when it opens a connection and by gossip. The announcement with the highest start number wins, so the order
- * of arrival does not matter. Every node stores the newest announcements on disk.
+ * The ring keeps the address with which a member joined. If members get new addresses, they cannot change the ring:
+ * that needs a vote, and they cannot vote before they find each other. So each member announces its address, by gossip
+ * and when it opens a connection. An announcement also says how often the member's process has started (its start
+ * number). The highest number wins, so the order of arrival does not matter. Every node saves the newest announcements.
  */
 
 import type { NodeId } from "../objects/ids.ts";
@@ -13,7 +13,7 @@ import type { Member, Ring } from "../ring_manager/ring.ts";
 /** The address of a member, as announced after one start of its process. */
 export interface Announcement {
   readonly node: NodeId;
-  /** The start number of the member's process, at least 1. */
+  /** The start number, at least 1. It grows each time the member's process starts. */
   readonly life: number;
   readonly address: string;
 }
@@ -26,7 +26,7 @@ export interface AddressOptions {
   onMoved(node: NodeId): void;
 }
 
-/** The most announcements in one gossip message. The others follow in the next messages. */
+/** The most addresses in one gossip message. The others follow in the next messages. */
 export const MOST_ANNOUNCED = 8;
 
 export class Addresses {
@@ -35,7 +35,7 @@ export class Addresses {
 
   constructor(readonly options: AddressOptions) {}
 
-  /** The newest announced address of a member, or the one in the ring. */
+  /** The newest address that a member has announced, or else its address in the ring. */
   of({ id, address }: Member): string {
     return this.#newest(id)?.address ?? address;
   }
@@ -46,17 +46,17 @@ export class Addresses {
     return members.map((member) => ({ ...member, address: this.of(member) }));
   }
 
-  /** Called when a member introduces itself. Its address counts, even if the known one has a higher start number. */
+  /** Called when a member itself connects. Its address then replaces any address that was known before. */
   onIntroduced({ node, life, address }: Announcement): void {
     this.#learn({ node, life: Math.max(life, this.#newest(node)?.life ?? 0), address });
   }
 
-  /** Called when a member passes on an announcement. It is used if its start number is higher than the known one. */
+  /** Called when a member passes on another member's address. The address with the higher start number is used. */
   onHeard(announcement: Announcement): void {
     if (announcement.life > (this.#newest(announcement.node)?.life ?? 0)) this.#learn(announcement);
   }
 
-  /** This node's own announcement, and those of other members in turn, for the next gossip message. */
+  /** The addresses to send in the next gossip message: this node's own, and in turn those of a few other members. */
   toTell(): Announcement[] {
     const own = this.options.own();
     const { members } = this.options.ring();

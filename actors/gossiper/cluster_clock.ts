@@ -3,16 +3,16 @@
  *
  * A node with a wrong clock must not delete a value with an expiry time early, or keep it for ever (FAULTS 34). So
  * every gossip message contains the time on the sender's clock. The receiver stores the difference to its own monotonic
- * clock, which never jumps. With three or more members, any one clock can be ten years off, or jump, and the median
- * stays right. With two members the earlier clock counts, because it is better to delete late than early.
+ * clock, which never jumps. With three or more members, any one clock can be wrong, and the median stays right. With
+ * two members the earlier clock is used, because it is better to delete late than early.
  *
  * A message that travels for a long time makes the sender's clock look slow. So only the fastest of the last few
- * messages of a sender counts (Cristian 1989, "Probabilistic clock synchronization", section 4, in one direction).
+ * messages of a sender is used (Cristian 1989, "Probabilistic clock synchronization", section 4, in one direction).
  */
 
 import type { NodeId } from "../objects/ids.ts";
 
-/** Two clocks that differ by more than this cannot both be right. A time server keeps clocks much closer together. */
+/** If two clocks differ by more than this, at least one of them is wrong. */
 const APART_MS = 5_000;
 const SAMPLES = 4;
 /** 1 January 2020. Earlier times are rejected: a machine without a battery for its clock starts in 1970. */
@@ -39,16 +39,14 @@ export class ClusterClock {
 
   /**
    * The time of the cluster, in milliseconds since the Unix epoch. Null if this node knows the clocks of too few
-   * members, or if the median is earlier than 2020.
-   *
-   * @param ownMs the time on this node's wall clock @param nowMs the time on this node's monotonic clock
+   * members, or if the median is earlier than 2020. `ownMs` is this node's wall clock, `nowMs` its monotonic clock.
    */
   wallMs(ownMs: number, nowMs: number): number | null {
     const known = [...this.#offsets.values()].map((offsets) => Math.max(...offsets));
     known.push(ownMs - nowMs);
     if (known.length <= this.#members.length / 2) return null;
     known.sort((a, b) => a - b);
-    // Two clocks differ. Wait for a third one, which will show which of them is right.
+    // Only two clocks are known, and they differ. Wait for a third one, which will show which of them is right.
     if (known.length === 2 && this.#members.length > 2 && known[1]! - known[0]! > APART_MS) return null;
     const medianMs = known[(known.length - 1) >> 1]! + nowMs;
     return medianMs < EARLIEST_MS ? null : medianMs;

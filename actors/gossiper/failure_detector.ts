@@ -1,34 +1,33 @@
 /**
- * The failure detector decides when the silence of a member counts as a failure. The member may be dead or slow, or a
- * few messages were lost.
+ * The failure detector decides when the silence of a member counts as a failure.
  *
  * A fixed timeout does not suit both three nodes in a rack and a hundred nodes across an ocean. So this is an accrual
- * detector (Hayashibara et al., "The phi Accrual Failure Detector", 2004). It keeps the distribution of past intervals
- * between news, and computes phi: minus the decimal logarithm of the probability that a live member is silent for even
- * longer. With a threshold of 8, one interval in 10^8 causes a false alarm, if the distribution is right.
+ * detector (Hayashibara et al., "The phi Accrual Failure Detector", 2004). It keeps the distribution of the intervals
+ * between news of a member, and computes phi: minus the decimal logarithm of the probability that a live member is
+ * silent for even longer. With a threshold of 8, about one interval in 10^8 causes a false alarm.
  *
  * The paper uses a normal distribution. But with gossip in a large cluster, long intervals are much more frequent, and
- * live members would be suspected every minute. Cassandra uses an exponential distribution, which notices a failure
- * only after 18 mean intervals, even if heartbeats are very regular. The gamma distribution used here covers both
- * cases. Its shape parameter is mean^2 / variance. The cube root of a gamma-distributed value is almost normally
- * distributed (Wilson and Hilferty, "The Distribution of Chi-Square", 1931), so the tail takes two lines to compute.
+ * live members would be suspected every minute. An exponential distribution, as in Cassandra, notices a failure only
+ * after 18 mean intervals, even if heartbeats are very regular. The gamma distribution used here covers both cases. Its
+ * shape parameter is mean^2 / variance. The cube root of a gamma-distributed value is almost normally distributed
+ * (Wilson and Hilferty, "The Distribution of Chi-Square", 1931), so the tail takes two lines to compute.
  *
  * Times are milliseconds of the observer's attended time, which leaves out its own pauses (see `membership.ts`).
  */
 
 export interface DetectorOptions {
-  /** The expected interval between news, until enough intervals have been seen. */
+  /** The expected interval between news of the member, until enough intervals have been seen. */
   readonly expectedMs: number;
-  /** Silence up to this length is never suspicious: the member may collect garbage or wait for its disk. */
+  /** Silence up to this length is never suspicious: garbage collection or a slow disk may have paused the member. */
   readonly floorMs: number;
   readonly threshold: number;
 }
 
 /** The moving averages cover about this many intervals. */
 const MEMORY = 64;
-/** At the start, the expected interval counts as much as this many observed intervals. */
+/** At the start, the expected interval has the weight of this many observed intervals. */
 const PRIOR = 8;
-/** Without this limit, a lost message would look like a failure after a run of very regular intervals. */
+/** Limits how regular the intervals can seem. Otherwise one lost message could look like a failure. */
 const MOST_REGULAR = 16;
 
 export class FailureDetector {
@@ -51,7 +50,7 @@ export class FailureDetector {
     this.#lastMs = nowMs;
   }
 
-  /** Called instead of `onNews` after a restart or failure: that interval does not help to predict later ones. */
+  /** Called when a member is back after a restart or failure. Its absence does not change the expected interval. */
   onReturn(nowMs: number): void {
     this.#lastMs = nowMs;
   }

@@ -114,7 +114,7 @@ Deno.test("FAULTS 64: a silence of up to 2 s is never suspicious, even after ver
   assertEquals(detector.isSuspicious(nowMs + 2_001), true);
 });
 
-Deno.test("failure detector: the time for which a member was away does not change what counts as normal silence", () => {
+Deno.test("failure detector: the absence of a member does not change how long a later silence counts as normal", () => {
   const { detector, nowMs } = watch(direct, 200, 1);
   const before = detector.phi(nowMs + 2_000);
   detector.onReturn(nowMs + 3_600_000);

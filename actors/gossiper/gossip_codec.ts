@@ -10,8 +10,8 @@
  *
  * Each rumour has 41 bytes:
  * 16 bytes  id of the member
- * u32       start number
- * 8 bytes   boot id
+ * u32       start number: grows each time the member's process starts
+ * 8 bytes   boot id: random, new at each start
  * u32       incarnation
  * u64       heartbeat
  * u8        0: alive, 1: suspect, 2: down
@@ -56,11 +56,11 @@ export function encodeGossip({ digest, isAnswer, rumours }: Gossip): Uint8Array<
 /** Returns null if the bytes are not a valid message. */
 export function decodeGossip(bytes: Uint8Array): Gossip | null {
   return readWhole(bytes, (reader) => {
-    if (reader.u8() !== FORMAT) throw new LayoutError("another format");
+    if (reader.u8() !== FORMAT) throw new LayoutError("the gossip message has an unknown format");
     const isAnswer = reader.flag();
     const digest = { epoch: reader.u64(), checksum: reader.u32() };
     const count = reader.u8();
-    if (count > MOST_RUMOURS) throw new LayoutError("too many rumours");
+    if (count > MOST_RUMOURS) throw new LayoutError("the gossip message has too many rumours");
     return { digest, isAnswer, rumours: reader.many(count, RUMOUR_BYTES, () => readRumour(reader)) };
   });
 }
@@ -68,6 +68,6 @@ export function decodeGossip(bytes: Uint8Array): Gossip | null {
 function readRumour(reader: ByteReader): Rumour {
   const [node, life, boot] = [reader.hex(16), reader.u32(), reader.hex(8)];
   const [incarnation, heartbeat, liveness] = [reader.u32(), reader.u64(), LIVENESS[reader.u8()]];
-  if (life === 0 || liveness === undefined) throw new LayoutError("no rumour");
+  if (life === 0 || liveness === undefined) throw new LayoutError("rumour: invalid start number or liveness");
   return { node, life, boot, incarnation, heartbeat, liveness };
 }

@@ -20,10 +20,10 @@ import { decodeGossip, encodeGossip } from "./gossip_codec.ts";
 import type { GossiperProtocol } from "./protocol.ts";
 import { type Gossip, isBehind } from "./rumour.ts";
 
-/** When the ring changes, at most this many new members get a message at once. The others get one in a later round. */
+/** When the ring changes, at most this many new members get gossip at once. The others get it in later rounds. */
 const MOST_GREETED = 64;
 
-/** The simulator looks for this log message. */
+/** The simulator reports a failure if a node logs this message. */
 export const TWO_RINGS = "two rings have the same epoch";
 
 /** Decisions that a test can replace to plant a bug. */
@@ -32,18 +32,16 @@ export const GOSSIPER_CORE = {
   isBehind,
 };
 
-/** The type of {@link GOSSIPER_CORE}. */
 export type GossiperCore = typeof GOSSIPER_CORE;
 
 export interface GossiperOptions extends ProcessLife {
   readonly node: NodeId;
-  /** How many members get a message in a round, and the milliseconds between rounds. */
+  /** How many members get a message in each gossip round, and the milliseconds between two rounds. */
   readonly heartbeat: { readonly fanout: number; readonly intervalMs: number };
   readonly onLife: (node: NodeId, life: ProcessLife) => void;
   /**
-   * Called when other members know another start of this node with the same or a higher start number, for example
-   * because an older copy of the disk was put back. The node must then raise its number, and send it in the message
-   * `outlive`.
+   * Called when gossip reports another process with this node's id and the same or a higher start number. Probably an
+   * older copy of the disk was put back. The node must then raise its start number, and tell the gossiper (`outlive`).
    */
   readonly onForgotten: (life: ProcessLife) => void;
   readonly addresses: Addresses;
@@ -105,7 +103,7 @@ class Gossiper {
     this.ring = ring;
     this.options.clocks.setMembers(ids);
     const newcomers = this.membership.setRing(ringDigest(ring), ids, this.#now());
-    // Both sides need the time on each other's clock for writes that expire, so do not wait for the next round.
+    // Send gossip to new members at once: for writes that expire, both sides must know each other's clock.
     if (this.membership.isFenced) return;
     for (const id of newcomers.slice(0, MOST_GREETED)) this.#send(id, this.membership.greet(id));
   }
@@ -138,7 +136,7 @@ class Gossiper {
     else if (laterLife !== null) onForgotten(laterLife);
   }
 
-  /** Sends this node's ring to a sender with an older one. A sender with a newer ring does the same. */
+  /** Sends this node's ring to the sender of a gossip message if the sender has an older ring. */
   #compareRings(node: NodeId, { digest }: Gossip): void {
     const own = ringDigest(this.ring);
     if (this.options.core.isBehind(digest, own)) {

@@ -130,7 +130,7 @@ async function begin(ring = RING) {
   };
 }
 
-Deno.test("gossiper: new members of the ring are greeted at once, but at most 64 of them", async () => {
+Deno.test("gossiper: new members of the ring are sent gossip at once, but at most 64 of them", async () => {
   const { ref, describe, sent, told, stop } = await begin(ALONE);
   const grow = async (...ids: NodeId[]) => {
     ref.tell("ring", { ring: { ...RING, members: ids.map(memberOf) } });
@@ -193,7 +193,7 @@ Deno.test("gossiper: it ignores the clock and the addresses in a message that do
   await stop();
 });
 
-Deno.test("gossiper: it replies to questions, but not to answers or damaged messages", async () => {
+Deno.test("gossiper: it answers gossip messages, except damaged ones and those that are answers themselves", async () => {
   const { hear, message, sent, stop } = await begin();
   sent();
   await hear(B, message({ isAnswer: false, rumours: [rumour(B)] }));
@@ -221,7 +221,7 @@ Deno.test("gossiper: it sends the ring to members with an older ring, and logs a
   await stop();
 });
 
-Deno.test("gossiper: it reports if other members know a later start of this node, or a second process with its id", async () => {
+Deno.test("gossiper: it reports if others know of more starts of this node than it does itself, or of a second process with its id", async () => {
   const { hear, message, told, ref, describe, stop } = await begin();
   const other = (life: number) => message({ rumours: [rumour(SELF, { life, boot: "0c".repeat(8) })] });
   const last = () => told().at(-1);

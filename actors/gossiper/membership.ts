@@ -5,26 +5,24 @@
  * a node to believe that a member has failed. So nodes gossip (Dynamo, section 4.8; Demers et al., "Epidemic
  * Algorithms", 1987). In each round, a node raises its heartbeat and sends rumours to a few members (`peers.ts`), which
  * answer with newer rumours. A member whose heartbeat does not rise for too long becomes suspect
- * (`failure_detector.ts`), and later down. Nodes pass on both changes as rumours. A member that hears that it is
- * suspected raises its incarnation, which overrides the suspicion (SWIM: Das, Gupta and Motivala, 2002, section 4.2).
+ * (`failure_detector.ts`), and later down. A member that hears that it is suspected raises its incarnation, which
+ * overrides the suspicion (SWIM: Das, Gupta and Motivala, 2002, section 4.2).
  *
- * A message has room for a limited number of rumours, so a round costs the same in a cluster of any size. A message is
- * filled in this order:
+ * A message has limited room, so a round costs the same in a cluster of any size. It is filled in this order:
  * 1. the sender's rumour about itself;
  * 2. if the receiver is suspect or down: the rumour that says so, which the receiver can then refute;
  * 3. in an answer: newer versions of the rumours that the receiver has just sent;
  * 4. recent changes of members; each change is repeated in a few messages (SWIM, section 4.1);
- * 5. heartbeats, the freshest first. With 1,000 members (`deno task scale`), news arrives nearly twice as often as with
- *    a fixed order of members. An answer leaves out what the receiver has just sent.
+ * 5. heartbeats, the freshest first: with 1,000 members, news then arrives nearly twice as often as in a fixed order.
+ *    An answer leaves out what the receiver has just sent.
  *
- * Rumours about one member are ordered by start number (`life`), boot id, incarnation, heartbeat, and liveness. The
- * greatest one wins, so the order of arrival does not matter. A later heartbeat overrides a suspicion. So when a node
- * that was cut off comes back and suspects all members, the others ignore it.
+ * Rumours about one member are ordered by start number (how often its process has started), boot id, incarnation,
+ * heartbeat, and liveness. The greatest one wins, so the order of arrival does not matter. A later heartbeat overrides
+ * a suspicion. So when a node that was cut off comes back and suspects all members, the others ignore it.
  *
  * A node may hear a rumour about itself with another boot id, and with the same or a higher start number. If an older
  * copy of its disk was put back, the node continues with a higher start number. If its disk was copied to a second
- * node, both processes raise their start numbers in turn. The first one that sees the other raise its number again must
- * stop (`isFenced`).
+ * node, both raise their start numbers in turn, and the first one that sees this must stop (`isFenced`).
  *
  * While a node is paused (SIGSTOP, garbage collection, a suspended machine), it hears from no member, although they are
  * alive. So silence is measured in attended time: a long gap between two calls counts as one round.
@@ -40,7 +38,7 @@ import { compareRumours, type Gossip, type Liveness, MOST_RUMOURS, type Rumour }
 
 export type LivenessChange = Pick<Rumour, "node" | "liveness">;
 
-/** This node's view of a member. `life` is 0 if no news of the member has arrived yet. */
+/** This node's view of a member. `life`, the number of its starts, is 0 until news of the member arrives. */
 export interface MemberView extends Pick<Rumour, "node" | "liveness" | "life" | "incarnation"> {
   /** The time since the last news of the member; 0 for this node itself. */
   readonly silentMs: number;
@@ -65,15 +63,15 @@ export interface Heard {
 
 /** The most rumours about recent changes in one message. The remaining rumours report heartbeats. */
 const MOST_RETOLD = MOST_RUMOURS / 2;
-/** A member never becomes suspect after a silence of up to this many rounds. */
+/** A member that is silent for at most this many gossip rounds is never suspected. */
 const FLOOR_ROUNDS = 4;
 const THRESHOLD = 8;
-/** A suspect member is down after this many rounds, and some more for each doubling of the members. */
+/** A suspect member counts as down after this many gossip rounds. Each doubling of the cluster adds a few rounds. */
 const DOWN_ROUNDS = 16;
 const DOWN_ROUNDS_PER_DOUBLING = 4;
-/** A node repeats a change in this many messages for each doubling of the number of members. */
+/** A node reports each change in this many messages, times the binary logarithm of the number of members. */
 const RETELL = 3;
-/** A round starts early or late by up to this share of the interval, so that nodes do not all send at once. */
+/** A gossip round starts early or late by up to this share of the interval, so that nodes do not all send at once. */
 const JITTER = 0.1;
 
 export function untilNextRoundMs(intervalMs: number, random: Random): number {
@@ -88,9 +86,9 @@ export class Membership {
   #self: Rumour;
   /** Other processes that have used this node's id, as rumours report them. Maps boot ids to start numbers. */
   readonly #outlived = new Map<string, number>();
-  /** The members about which news has arrived, the newest last. */
+  /** The members of which this node has heard by gossip. The one with the latest news is at the end. */
   readonly #recent = new Set<Peer>();
-  /** The members whose last change this node still passes on, the newest last. */
+  /** The members whose last change this node still passes on. The one with the latest change is at the end. */
   readonly #changed = new Set<Peer>();
   #attendedMs = 0;
   #lastMs: number;
@@ -103,7 +101,7 @@ export class Membership {
     this.#self = { node, life, boot, incarnation: 0, heartbeat: 0, liveness: "alive" };
   }
 
-  /** The latest start of another process with this node's id. Null if this process has a higher start number. */
+  /** Another process with this node's id and the highest start number. Null if this process has the highest one. */
   get laterLife(): ProcessLife | null {
     const [latest] = [...this.#outlived].sort(([, a], [, b]) => b - a);
     return latest && latest[1] >= this.#self.life ? { bootId: latest[0], life: latest[1] } : null;
@@ -142,7 +140,7 @@ export class Membership {
     return newcomers;
   }
 
-  /** Starts a round. `silentMs`: how long a member has sent nothing at all, not even data. */
+  /** Starts a gossip round. `silentMs`: how long a member has sent nothing at all, not even data. */
   tick(nowMs: number, silentMs: (node: NodeId) => number = () => Infinity): Round {
     this.#attend(nowMs);
     if (this.isFenced) return { sends: [], changes: [] };
@@ -160,7 +158,7 @@ export class Membership {
     return this.#compose(member, null);
   }
 
-  /** The sender `from` may be a node that is not a member. */
+  /** Handles a message from the node `from`, which need not be a member. */
   onGossip(from: NodeId, { rumours, isAnswer }: Gossip, nowMs: number): Heard {
     this.#attend(nowMs);
     const changes: LivenessChange[] = [];
@@ -188,7 +186,7 @@ export class Membership {
     return new FailureDetector(options, nowMs);
   }
 
-  /** Advances the attended time. After a long gap, it advances by one round, because this node was probably paused. */
+  /** Advances the clock `#attendedMs`. A long gap counts as one round only, because this node was probably paused. */
   #attend(nowMs: number): void {
     const { intervalMs } = this.options;
     const gapMs = nowMs - this.#lastMs;
@@ -227,10 +225,10 @@ export class Membership {
       this.#recent.delete(peer);
       this.#recent.add(peer);
     }
-    // The first rumour about a member is no change: other nodes know the member from the ring.
+    // The first rumour about a member is not repeated as a change: other nodes know the member from the ring.
     const isChanged = life > 0 && (!isSameLife || rumour.incarnation > incarnation);
     const isTold = isChanged || rumour.liveness !== liveness;
-    // The member has refuted the earlier suspicion, so this is a new one.
+    // The member refuted a suspicion, but is suspected again. So the time until it counts as down begins anew.
     if (isChanged && rumour.liveness === "suspect") peer.suspectMs = this.#attendedMs;
     if (isTold) this.#change(peer, rumour);
     else peer.rumour = rumour;
@@ -261,7 +259,7 @@ export class Membership {
     }
   }
 
-  /** Creates the message for `to`. `known`: the rumours that `to` has just sent; null if this is not an answer. */
+  /** Creates the message for `to`. `known`: the rumours that `to` has just sent; null if the message is no answer. */
   #compose(to: NodeId, known: readonly Rumour[] | null): Gossip {
     const chosen = new Map<NodeId, Rumour>([[this.options.self, this.#self]]);
     const needless = new Set<NodeId>();

@@ -101,7 +101,7 @@ Deno.test("membership: a silent member becomes suspect after five gossip rounds,
   assertEquals(back.changes, [{ node: id(1), liveness: "alive" }]);
 });
 
-Deno.test("membership: the time for which a member was away does not change what counts as normal silence", () => {
+Deno.test("membership: the absence of a member does not change how long a later silence counts as normal", () => {
   for (const [absence, life] of [[40, 1], [15, 2]] as const) {
     const one = membership(0, 2);
     run(one, range(1, 50), 1);
@@ -231,7 +231,7 @@ Deno.test("membership: with 200 members, a suspicion is sent 24 times, and after
   assert(!tells(one.greet(id(151)), 151), "member 151 is not suspected");
 });
 
-Deno.test("membership: an answer first corrects outdated rumours of the question, and does not repeat the correct ones", () => {
+Deno.test("membership: the answer to a gossip message first corrects outdated rumours in that message; it repeats no correct ones", () => {
   const one = membership(0, 200);
   one.onGossip(id(1), heard(1, 60, 5), 1);
   const answerTo = (question: Gossip) => one.onGossip(id(2), { ...question, isAnswer: false }, 2).answer!;
@@ -246,7 +246,7 @@ Deno.test("membership: an answer never has more than 64 rumours, even if it coul
   assertEquals(members(answer!), range(0, MOST_RUMOURS - 1));
 });
 
-Deno.test("membership: after a suspicion was refuted, the next one must last the full time before the member is down", () => {
+Deno.test("membership: after a refuted suspicion, a new one must last the full time before the member counts as down", () => {
   const one = membership(0, 3);
   const suspected = (incarnation: number) =>
     rumour(1, { incarnation, heartbeat: incarnation, liveness: "suspect" });

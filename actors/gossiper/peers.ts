@@ -5,8 +5,8 @@
  * member sometimes takes ten times as long as on average. No failure detector can tell this delay from a failure. So a
  * node first chooses the member that has been silent for the longest time, and then random members.
  *
- * If the silent member is alive, its answer brings news of it. If it does not answer, it is chosen again only a few
- * times. Otherwise a node would always choose dead members.
+ * If the silent member does not answer, it is chosen again only a few times. Otherwise a node would always choose dead
+ * members.
  */
 
 import type { Random } from "../runtime/environment.ts";
@@ -17,9 +17,9 @@ export interface Peer {
   rumour: Rumour;
   readonly detector: FailureDetector;
   suspectMs: number;
-  /** How many more messages repeat the last change of the member. */
+  /** How many more gossip messages will report the last change of the member's state. */
   retell: number;
-  /** How many messages the member got since the last news of it. */
+  /** How many gossip messages this node has sent to the member since it last heard news of the member. */
   asked: number;
 }
 
@@ -34,14 +34,14 @@ export function pickPeers(all: Iterable<Peer>, fanout: number, nowMs: number, ra
   const picked: Peer[] = [];
   if (up.length > 0) picked.push(take(up, mostSilent(up, nowMs, random)));
   while (picked.length < fanout && up.length > 0) picked.push(take(up, random.integer(up.length)));
-  // The chance of trying a down member is the share of down members. If all are down, one is always tried.
+  // Try a down member with a probability equal to the share of down members. So if all are down, always try one.
   if (down.length > 0 && random.next() < down.length / (down.length + up.length + picked.length)) {
     picked.push(take(down, random.integer(down.length)));
   }
   return picked;
 }
 
-/** The index of the member that has been silent for the longest time, without those that were asked too often. */
+/** The index of the member that has been silent longest. Ignores members that did not answer several messages. */
 function mostSilent(peers: readonly Peer[], nowMs: number, random: Random): number {
   // Start at a random index. Otherwise all nodes of a new cluster would choose the same member.
   const start = random.integer(peers.length);

@@ -1,26 +1,22 @@
-/** The messages of the gossiper. */
-
 import type { Said } from "../replica_store/collection.ts";
 import type { Ring } from "../ring_manager/ring.ts";
 import type { Announcement } from "./addresses.ts";
 import type { MemberView } from "./membership.ts";
 
-/** "Local only" means that only actors of the same node may send a message. */
 export type GossiperProtocol = {
-  /**
-   * `message` is encoded by `gossip_codec.ts`, and `wallMs` is the time on the sender's clock. `collection` has the
-   * rounds of tombstone collection that the sender knows.
-   */
   gossip: [{
+    /** Encoded by `gossip_codec.ts`. */
     message: Uint8Array;
+    /** The time on the sender's clock. */
     wallMs: number;
+    /** The latest rounds of tombstone collection that the sender knows. */
     collection: Said;
     addresses?: readonly Announcement[];
   }, void];
   /** Send gossip to some members. Sent by the gossiper's own timer. */
   round: [Record<never, never>, void];
   ring: [{ ring: Ring }, void];
-  /** Use a higher start number: see `GossiperOptions.onForgotten`. Local only. */
+  /** Raise this node's start number to `life`, which is above all that gossip has reported. Sent only by this node. */
   outlive: [{ life: number }, void];
   describe: [Record<never, never>, readonly MemberView[]];
 };

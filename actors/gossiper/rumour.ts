@@ -13,11 +13,11 @@ export interface Rumour {
   readonly node: NodeId;
   /** The start number: it grows each time the member's process starts. */
   readonly life: number;
-  /** The boot id: 8 random bytes of the process, as hex. */
+  /** The boot id: 8 random bytes, drawn when the member's process starts, as hex. */
   readonly boot: string;
   /** The member itself raises this number to refute a suspicion. */
   readonly incarnation: number;
-  /** The member itself raises this number in every round. */
+  /** The member itself raises this number in every gossip round. */
   readonly heartbeat: number;
   readonly liveness: Liveness;
 }
@@ -29,9 +29,9 @@ export function isBehind(theirs: RingDigest, own: RingDigest): boolean {
 
 export interface Gossip {
   readonly digest: RingDigest;
-  /** Answers are not answered. */
+  /** Whether this message is an answer. The receiver does not answer it again. */
   readonly isAnswer: boolean;
-  /** The first one is about the sender. */
+  /** The first rumour is about the sender itself. */
   readonly rumours: readonly Rumour[];
 }
 

@@ -4,8 +4,8 @@
  *
  * When the target is alive again, its hints are sent to it as ordinary writes, one batch at a time. A hint is deleted
  * here only when all its recipients have made it durable, and only if it has not changed since it was sent. Otherwise a
- * crash on either side could lose it (as in Riak). The handoff saves no state, so after a crash it sends some hints
- * again. That does no harm (FAULTS 59).
+ * crash on either side could lose it. The handoff saves no state, so after a crash it sends some hints again. That does
+ * no harm (FAULTS 59).
  *
  * A hint is also deleted if its recipients say that it may be older than a collected tombstone. Tombstones are
  * collected only when no member keeps older hints (`actors/repair/collector.ts`). So this hint was delivered long ago,
@@ -29,12 +29,17 @@ import { periodic } from "../runtime/periodic.ts";
 import type { HandoffProtocol, Hint, HintFate, HintPage, HintStoreProtocol } from "./protocol.ts";
 
 /** Decisions that a test can replace to plant a bug. */
-export const HANDOFF_CORE = { recipientsOf, standInsFor, isDelivered, costOf };
+export const HANDOFF_CORE = {
+  recipientsOf,
+  standInsFor,
+  isDelivered: (fate: HintFate): boolean => fate === "arrived",
+  costOf,
+};
 
 /**
- * If the target owns the partition, it is the only recipient. Otherwise all owners are. While the partition moves,
- * these are the old and the new owners: the target may be about to drop its copy, and the new owners may have read that
- * copy before the hint was merged into it.
+ * Returns the nodes that get a hint. Usually this is only the target. If it no longer owns the partition, these are all
+ * owners. While the partition moves, they are the old and the new owners: the target may be about to drop its copy, and
+ * the new owners may have read that copy before the hint was merged into it.
  */
 function recipientsOf(ring: Ring, partition: number, target: NodeId): NodeId[] {
   const { owners, others } = ownersOf(ring, partition);
@@ -44,8 +49,7 @@ function recipientsOf(ring: Ring, partition: number, target: NodeId): NodeId[] {
 
 /**
  * Returns the nodes that may keep a hint for the member `away`, in the order in which they are tried. Usually this is
- * only `node`, which has the hint now. If it is leaving the cluster, these are the members that may get new hints for
- * this partition, and then the partition's owners.
+ * only `node`, which has the hint now. If it is leaving the cluster, these are the usual stand-ins and then the owners.
  */
 function standInsFor(ring: Ring, partition: number, node: NodeId, away: NodeId): NodeId[] {
   if (ring.change?.leaving !== node) return [node];
@@ -54,11 +58,7 @@ function standInsFor(ring: Ring, partition: number, node: NodeId, away: NodeId):
   return [...new Set([...standInsOf(ring, partition), ...replicas])].filter((id) => id !== away);
 }
 
-function isDelivered(fate: HintFate): boolean {
-  return fate === "arrived";
-}
-
-/** The bytes that are charged to the budget for background work. */
+/** How many bytes of the budget for background work it takes to deliver these hints. */
 function costOf(hints: readonly Hint[]): number {
   return hints.reduce((sum, { key, object }) => sum + key.length + object.length, 0);
 }
@@ -98,9 +98,8 @@ class Handoff {
     const hints = this.context.ref<HintStoreProtocol>("hint_store");
     const targets = await hints.ask("targets", {}, ASK).catch(() => []);
     if (targets.length === 0) return;
-    const news = await this.context.ref<GossiperProtocol>("gossiper").ask("describe", {}, ASK).catch(
-      () => [],
-    );
+    const gossiper = this.context.ref<GossiperProtocol>("gossiper");
+    const news = await gossiper.ask("describe", {}, ASK).catch(() => []);
     const ring = this.options.ring();
     const alive = new Set(news.filter(({ liveness }) => liveness === "alive").map(({ node }) => node));
     const isMember = (id: NodeId) => ring.members.some((member) => member.id === id);
@@ -145,7 +144,7 @@ class Handoff {
     const present = recipients.filter((id) => known.alive.has(id));
     if (recipients.length === 0) return "failed";
     let fate: HintFate = "arrived";
-    if (present.length > 0) fate = await this.#send(hint, present, null, known);
+    if (present.length > 0) fate = await this.#send(hint, present, null, known.ring.epoch);
     for (const away of recipients.filter((id) => !known.alive.has(id))) {
       if (fate !== "arrived") break;
       fate = await this.#handOn(target, hint, away, known);
@@ -153,25 +152,20 @@ class Handoff {
     return fate;
   }
 
-  /** Finds a node that keeps a hint for the recipient `away`. If there is none, the hint stays here unchanged. */
+  /** Sends a hint to another node that can keep it until `away` is back. If there is none, the hint stays here. */
   async #handOn(target: NodeId, hint: Hint, away: NodeId, known: Known): Promise<HintFate> {
     const { node, core } = this.options;
     for (const standIn of core.standInsFor(known.ring, hint.partition, node, away)) {
       if (standIn === node && away === target) return "failed"; // this node has the hint already
       if (!known.alive.has(standIn)) continue;
-      const fate = await this.#send(hint, [standIn], away, known);
+      const fate = await this.#send(hint, [standIn], away, known.ring.epoch);
       if (fate !== "failed") return fate;
     }
     return "failed";
   }
 
-  /** If `keepFor` is a node, the recipients keep the hint for that node. */
-  #send(
-    hint: Hint,
-    recipients: readonly NodeId[],
-    keepFor: NodeId | null,
-    { ring: { epoch } }: Known,
-  ): Promise<HintFate> {
+  /** Sends a hint. The recipients store the write, or keep it as a hint for the node `keepFor` if that is not null. */
+  #send(hint: Hint, recipients: readonly NodeId[], keepFor: NodeId | null, epoch: number): Promise<HintFate> {
     const deadline = this.context.environment.clock.now() + DELIVER_MS;
     return this.context.ref<CoordinatorProtocol>("coordinator")
       .ask("deliver", { ...hint, epoch, recipients, keepFor, deadline }, { timeoutMs: DELIVER_MS })

@@ -318,12 +318,12 @@ Deno.test("handoff: a hint that is older than a collected tombstone is deleted, 
   assertEquals(await loggedOf("failed"), { left: ["0"], outdated: [], levels: [] });
 });
 
-Deno.test("handoff: if the coordinator is too busy to send a hint, the hint is sent in the next round", async () => {
+Deno.test("handoff: if the coordinator is too busy to send a hint, the hint is sent later", async () => {
   const given = { target: IDS[0]!, keys: ["a", "b"], fateOf: () => "arrived" as const, room: 1 };
   assertEquals(await deliver({ ...given, elapsedMs: 2_500 }), { left: [], sent: ["a to 0", "b to 0"] });
 });
 
-Deno.test("handoff: if another actor fails to answer, the hints wait for the next round", async () => {
+Deno.test("handoff: if the hint store fails to answer, the hints are sent later", async () => {
   for (const kind of ["targets", "page"]) {
     const { world, left, clock, lines, stop } = await begin({
       target: IDS[0]!,

@@ -7,11 +7,13 @@
  * to it. Instead, the hints for each target have a partition of the engine for themselves, which is called a slot. The
  * `partition` in the record is the one that the object belongs to in the ring.
  *
- * `actors/replica_store/collection.ts` explains the stamp. A merged object has the lowest stamp of its parts.
+ * The stamp is the round of tombstone collection in which the object was read or created. It shows whether the hint may
+ * be older than a collected tombstone (`actors/replica_store/collection.ts`). A merged object has the lowest stamp of
+ * its parts.
  */
 
 import { fromHex, putU16, putU64, toHex, u16At, u64At } from "../runtime/bytes.ts";
-import type { Stamped } from "../replica_store/placement.ts";
+import type { Stamped } from "../replica_store/protocol.ts";
 import type { EncodedObject, NodeId } from "../objects/ids.ts";
 
 const VERSION = 2;
@@ -23,7 +25,7 @@ const HEADER_BYTES = STAMP_AT + 8;
 export interface HintRecord extends Stamped {
   readonly target: NodeId;
   readonly partition: number;
-  /** It shares memory with the record. */
+  /** After `decodeHint`, this is a view of the record's memory and not a copy. */
   readonly object: EncodedObject;
 }
 

@@ -1,19 +1,16 @@
 /**
- * The hint store keeps writes for owners that are away (Dynamo, section 4.6, hinted handoff).
+ * The hint store keeps writes for owners that are away (Dynamo, section 4.6, hinted handoff). They are not stored among
+ * the node's own objects, because they would be read as if this node were an owner, and stay there for ever. When the
+ * owner, which is called the target of the hint, is back, the hint is delivered to it (`handoff.ts`).
  *
- * If another node stored a write for an absent owner among its own objects, it would be read as if this node were an
- * owner, and stay there for ever. So it keeps the write separately, as a hint, together with the hint's target, which
- * is the owner. When the target is back, the hint is delivered to it (`handoff.ts`).
+ * A hint is acknowledged only when it is durable, and deleted only when it is durable at its target. A full store
+ * refuses new hints and deletes no old ones (FAULTS 58). Hints for the same target and key are merged.
  *
- * A hint is an acknowledged write. So it is acknowledged only when it is durable, and deleted only when it is durable
- * at its target. A full store refuses new hints and deletes no old ones (FAULTS 58). Hints for the same target and key
- * are merged.
- *
- * If no owner can be reached, the hint store creates the version for a client's write. The gap rule
- * (`../objects/object.ts`) makes this difficult: a replica that holds a version created by some actor must know what
- * became of all earlier versions of the key by the same actor. But the hint store forgets the versions that it has
- * delivered. If it created the next version under the same actor id, all replicas would conclude that the earlier
- * version was replaced, and would drop it. Therefore:
+ * If no owner can be reached, the hint store creates the version for a client's write. A version is named by its
+ * creator's id (the actor id) and a counter. A replica that holds a version must know what became of all earlier
+ * versions of the key with the same actor id (`../objects/object.ts`, gap rule). But the hint store forgets the
+ * versions that it has delivered. If the next version had the same actor id, all replicas would conclude that the
+ * earlier one was replaced, and would drop it. Therefore:
  * - the hint store has its own actor id, and takes a new one at each start, as the replica store does;
  * - a new version is merged with all hints for the key, whatever their target is;
  * - if a hint was deleted, is damaged or cannot be merged, the hint store takes a new actor id before it creates the
@@ -47,7 +44,7 @@ import type { HintedMint, HintStoreProtocol, HintStoreStatus, Keep } from "./pro
 /** Decisions that a test can replace to plant a bug. */
 export const HINT_STORE_CORE = { mint, verifyValues, decodeSeen, newActorId, hasRoom, mustRenew, isStale };
 
-/** Whether the store needs a new actor id after it has lost a hint. `issued` versions have the present one. */
+/** Whether new versions need a new actor id after a hint was lost: only if the present id was used (`issued` times). */
 function mustRenew(issued: number): boolean {
   return issued > 0;
 }
@@ -75,12 +72,12 @@ export function hintStore(options: HintStoreOptions): ActorSpec<HintStoreProtoco
   };
 }
 
-/** A decoded hint, or the merge of several hints for the same key. */
+/** A decoded hint, or the merge of several hints for one key. */
 interface Kept {
   readonly object: StoredObject;
   readonly bytes: EncodedObject;
   readonly stamp: number;
-  /** Whether it may be older than a collected tombstone. Then it is neither sent to readers nor merged. */
+  /** Whether the hint may be older than a collected tombstone. Then it is neither sent to readers nor merged. */
   readonly isOutdated: boolean;
 }
 
@@ -88,7 +85,7 @@ class HintStore {
   readonly #objects: ObjectStore;
   readonly #creator: VersionCreator;
   readonly #hints: KeptHints;
-  /** The steps of a repair: damaged files are rewritten, and then the hints are counted. */
+  /** The present step of a repair: damaged files are rewritten, and then the hints are counted. */
   #mending: "no" | "rewriting" | "counting" = "no";
   readonly #counts = { taken: 0, delivered: 0, outdated: 0, refused: 0 };
 
@@ -186,14 +183,14 @@ class HintStore {
     }
   }
 
-  /** Called when new versions will not be merged with a hint, so that they need another actor id. */
+  /** Called when a hint was deleted or lost. Takes a new actor id for later versions: see the top of this file. */
   #onForgotten(hint: Kept | null = null): void {
     const { dots } = this.#objects;
     if (hint !== null && counterOf(hint.object.clock, dots.actorId) === 0) return;
     if (this.options.core.mustRenew(dots.issued)) dots.renew();
   }
 
-  /** Refuses a sender with an older ring than this node, and sends it the newer one. */
+  /** Refuses a request from a node that has an older ring than this node, and sends that node the newer ring. */
   #misplaced({ epoch, from }: ReplicaRequest): { code: "wrong-epoch"; epoch: number } | null {
     if (epoch >= this.#ring.epoch) return null;
     if (from !== this.options.node) {
@@ -214,8 +211,6 @@ class HintStore {
   get #isBarred(): boolean {
     return !this.options.collection.mayTake || !this.options.isConfirmed();
   }
-
-  // --- keeping hints ---------------------------------------------------------------------------------------
 
   async #onKeep(body: Keep): Promise<void> {
     const { target, partition, key, object } = body;
@@ -261,7 +256,7 @@ class HintStore {
     const slot = tally.claim(target);
     const refusal = this.#objects.groups.write(slot, key, record, waiter);
     if (refusal !== null) return refusal;
-    tally.add({ target, count: before === null ? 1 : 0, bytes: addedBytes }, slot);
+    tally.add(target, slot, before === null ? 1 : 0, addedBytes);
     this.#counts.taken++;
     return null;
   }
@@ -300,8 +295,6 @@ class HintStore {
     return found;
   }
 
-  // --- reading hints and creating versions -----------------------------------------------------------------
-
   async #onRead(read: ReplicaRead): Promise<void> {
     if (this.context.environment.clock.now() >= read.deadline) return;
     const misplaced = this.#misplaced(read);
@@ -317,17 +310,15 @@ class HintStore {
 
   async #onMint(body: HintedMint): Promise<void> {
     const { target } = body;
-    // The new version is merged with the existing hints for the key, and gets their lowest stamp.
+    // The stamp is the earliest round of tombstone collection of all hints that are merged into the new version.
     let stamp = this.options.collection.announced;
     const found = await this.#find(target, body.key);
     const before = found === UNREADABLE ? null : found;
+    const held = await this.#findAll(body.key);
+    if (held !== UNREADABLE) stamp = Math.min(stamp, held?.stamp ?? Infinity);
     await this.#creator.create(body, {
-      read: async ({ key }, then, otherwise) => {
-        const found = await this.#findAll(key);
-        if (found === UNREADABLE) return otherwise("unreadable");
-        stamp = Math.min(stamp, found?.stamp ?? Infinity);
-        await then(found?.bytes ?? null, stamp);
-      },
+      stamp: () => stamp,
+      read: () => held === UNREADABLE ? held : held?.bytes ?? null,
       write: ({ partition, key }, { record: object }, waiter) =>
         this.#put({ target, partition, key, stamp, object }, before, waiter),
     });

@@ -27,6 +27,7 @@ const RING = createRing({ clusterId: "ef".repeat(16), cluster: "c", n: 1, partit
 
 /** The messages that the hint store sends to the coordinator. */
 type Ears = {
+  stored: [{ tickets: readonly number[] }, void];
   replicaWrote: [{ answer: WriteAnswer }, void];
   replicaRead: [{ answer: ReadAnswer }, void];
   minted: [{ answer: MintAnswer }, void];
@@ -72,6 +73,7 @@ async function begin(more: Partial<HintStoreOptions> = {}) {
   const ears: ActorSpec<Ears> = {
     name: "coordinator",
     start: () => ({
+      stored: ({ tickets }) => void heard.push(...tickets.map(() => "ok")),
       replicaWrote: ({ answer }) => void heard.push(answer.ok ? "ok" : answer.code),
       replicaRead: ({ answer }) => void read.push(answer),
       minted: ({ answer }) => void heard.push(answer.ok ? `minted, as old as ${answer.stamp}` : answer.code),
@@ -135,7 +137,7 @@ Deno.test("hint store: a hint that changes during its delivery is kept until the
   await stop();
 });
 
-Deno.test("hint store: after it has deleted versions that it created, it creates new ones under a new actor id (kv679)", async () => {
+Deno.test("hint store: after it has deleted versions that it created, it uses a new actor id in version vectors (kv679)", async () => {
   const { mint, page, discard, describe, stop } = await begin();
   mint("01".repeat(16));
   const { actorId } = await describe();
@@ -190,7 +192,7 @@ Deno.test("hint store: a read of a key merges the hints for all members, and ret
   await stop();
 });
 
-Deno.test("hint store: a read finds every hint for a member, even if damage has spread them over two places", async () => {
+Deno.test("hint store: a read finds every hint for a member, even if damage has left them in two partitions of the store", async () => {
   const engine = await newEngine();
   for (const [slot, name, text] of [[0, "another key", "old"], [1, "k", "new"]] as const) {
     const record = encodeHint({ target: AWAY, partition: 1, stamp: 0, object: objectOf(1, 1, text) });
@@ -284,7 +286,7 @@ Deno.test("hint store: after a start, it accepts new hints only when it has coun
   await stop();
 });
 
-Deno.test("hint store: it takes a new actor id if it may have forgotten versions that it created", async () => {
+Deno.test("hint store: if it may have forgotten versions that it created, it uses a new actor id in version vectors", async () => {
   const names = ["1", "2", "3", "4", "5"].map((name) => name.padStart(32, "0"));
   const engine = await newEngine();
   const { keep, mint, read, describe, lines, stop } = await begin({
@@ -307,7 +309,7 @@ Deno.test("hint store: it takes a new actor id if it may have forgotten versions
   await stop();
 });
 
-Deno.test("hint store: if a hint is too old to be merged, a new version of the key is created without its history", async () => {
+Deno.test("hint store: if the stored hint is too old to be merged, a new version of the key is created without the hint's history", async () => {
   let oldest = 0;
   const { mint, page, describe, stop } = await begin(deciding({ isStale: (stamp) => stamp < oldest }));
   mint("01".repeat(16));
@@ -320,7 +322,7 @@ Deno.test("hint store: if a hint is too old to be merged, a new version of the k
   await stop();
 });
 
-Deno.test("hint store: it changes its actor id only when it deletes a version that it has created itself", async () => {
+Deno.test("hint store: it takes a new actor id for version vectors only after it has deleted a version that it created itself", async () => {
   const { keep, mint, page, discard, describe, stop } = await begin();
   const { actorId } = await describe();
   keep(objectOf(1, 1));
@@ -333,7 +335,7 @@ Deno.test("hint store: it changes its actor id only when it deletes a version th
   await stop();
 });
 
-Deno.test("hint store: outdated hints of other nodes' versions do not change its actor id, however often they are read", async () => {
+Deno.test("hint store: reads of outdated hints with other nodes' versions do not change its actor id in version vectors", async () => {
   let oldest = 0;
   const known = { ...NO_EPOCHS, announced: 1 };
   const { keep, mint, read, describe, stop } = await begin({
@@ -376,13 +378,8 @@ Deno.test("hint store: it creates no versions while its node leaves, or does not
   }
 });
 
-Deno.test("hint store: it handles its requests one after the other, even if the disk is slow", async () => {
-  const engine = await newEngine();
-  const get: Engine["get"] = async (partition, key) => {
-    await macrotask();
-    return await engine.get(partition, key);
-  };
-  const { mint, texts, describe, stop } = await begin(on(withChanges(engine, { get })));
+Deno.test("hint store: it handles its requests one after the other", async () => {
+  const { mint, texts, describe, stop } = await begin();
   for (const id of ["01", "02"]) mint(id.repeat(16));
   assertEquals([(await describe()).count, await texts()], [1, ["minted here", "minted here"]]);
   await stop();
@@ -505,7 +502,7 @@ Deno.test("hint store: a hint whose object is damaged is removed", async () => {
   await stop();
 });
 
-Deno.test("hint store: a hint that arrives while all hints are counted again is counted, too", async () => {
+Deno.test("hint store: a hint that arrives during a new count of all hints is counted, too", async () => {
   const engine = await newEngine();
   let gate = Promise.resolve();
   const scan: Engine["scan"] = async (options) => {

@@ -14,7 +14,7 @@ export interface Room {
   readonly addedBytes: number;
 }
 
-/** Old hints are acknowledged writes, so none is deleted to make room (FAULTS 58). */
+/** Whether a new hint fits. Old hints are acknowledged writes, so none is deleted to make room. */
 export function hasRoom({ targetBytes, totalBytes, addedBytes }: Room): boolean {
   return addedBytes <= 0 ||
     (targetBytes + addedBytes <= LIMITS.hintTargetBytes && totalBytes + addedBytes <= LIMITS.hintBytes);
@@ -27,24 +27,17 @@ interface Entry {
   bytes: number;
 }
 
-/** A change of the counts of one target; negative if hints were removed. */
-export interface Counted {
-  readonly target: NodeId;
-  readonly count: number;
-  readonly bytes: number;
-}
-
 export class HintTally {
   bytes = 0;
   count = 0;
-  /** Each target usually has one slot. After damage on the disk it may have several. */
+  /** The number of hints and bytes for each target. After damage on the disk, a target may have several entries. */
   readonly #entries: Entry[] = [];
 
   slotOf(target: NodeId): number | undefined {
     return this.#entries.find((entry) => entry.target === target)?.slot;
   }
 
-  /** The slot for a new hint: the one that its target already has, or else the first free one. */
+  /** Returns the engine's partition (slot) for a new hint: that of its target's other hints, or the first free one. */
   claim(target: NodeId): number {
     const own = this.slotOf(target);
     if (own !== undefined) return own;
@@ -54,8 +47,8 @@ export class HintTally {
     return slot;
   }
 
-  /** The slot becomes free when its target has no hints left in it. */
-  add({ target, count, bytes }: Counted, slot: number): void {
+  /** Adds to the number and bytes of the hints for a target. `count` and `bytes` are negative if hints were removed. */
+  add(target: NodeId, slot: number, count: number, bytes: number): void {
     let entry = this.#entries.find((entry) => entry.target === target && entry.slot === slot);
     if (entry === undefined) this.#entries.push(entry = { target, slot, count: 0, bytes: 0 });
     entry.count += count;

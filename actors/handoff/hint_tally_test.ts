@@ -20,10 +20,10 @@ Deno.test("FAULTS 58: a hint is refused if it exceeds the limit for its target o
   assert(hasRoom({ targetBytes: hintTargetBytes + 9, totalBytes: hintBytes + 9, addedBytes: -1 }));
 });
 
-Deno.test("hint tally: each member gets the first free place for its hints, and keeps it as long as it has hints", () => {
+Deno.test("hint counts: the hints for each member get a partition of their own, which is free again when they are deleted", () => {
   const tally = new HintTally();
   const add = (target: string, count: number, bytes: number) =>
-    tally.add({ target, count, bytes }, tally.claim(target));
+    tally.add(target, tally.claim(target), count, bytes);
   add("a", 1, 10);
   add("b", 1, 20);
   add("a", 1, 5);
@@ -36,13 +36,13 @@ Deno.test("hint tally: each member gets the first free place for its hints, and 
   assertEquals([tally.count, tally.bytes, tally.targets()], [0, 0, []]);
 });
 
-Deno.test("hint tally: if the hints for a member are in two places, all of them are counted", () => {
+Deno.test("hint counts: if the hints for a member are in two partitions of the store, all of them are counted", () => {
   const tally = new HintTally();
-  tally.add({ target: "a", count: 1, bytes: 10 }, 1);
-  tally.add({ target: "a", count: 2, bytes: 5 }, 0);
+  tally.add("a", 1, 1, 10);
+  tally.add("a", 0, 2, 5);
   assertEquals([tally.slotOf("a"), tally.bytesOf("a"), tally.claim("b")], [1, 15, 2]);
   assertEquals(tally.targets(), [{ node: "a", count: 3, bytes: 15 }]);
-  tally.add({ target: "a", count: -1, bytes: -10 }, 1);
+  tally.add("a", 1, -1, -10);
   assertEquals([tally.slotOf("a"), tally.targets()], [0, [{ node: "a", count: 2, bytes: 5 }]]);
 });
 

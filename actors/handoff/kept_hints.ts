@@ -5,19 +5,17 @@ import type { Log } from "../runtime/environment.ts";
 import { equalBytes } from "../runtime/bytes.ts";
 import type { EncodedObject, NodeId } from "../objects/ids.ts";
 import { decodeHint, type HintRecord } from "./hint_record.ts";
-import { type Counted, HintTally } from "./hint_tally.ts";
+import { HintTally } from "./hint_tally.ts";
 import type { Hint, HintPage } from "./protocol.ts";
 
-/** A page has at most this many hints, and about this many bytes. */
-const PAGE_HINTS = 64;
-const PAGE_BYTES = 512 * 1024;
-/** The limits of a page when the hints are only counted. */
+/** How many hints are read at once to be delivered. When hints are only counted, the limit is `COUNT_PAGE`. */
+const PAGE = { limit: 64, limitBytes: 512 * 1024 };
 const COUNT_PAGE = { limit: 1_000, limitBytes: 1024 * 1024 };
 
 export const UNREADABLE = "unreadable";
 
 export class KeptHints {
-  /** Null if the hints could not be counted. Then the store accepts no hints. */
+  /** How many hints each target has, and their size. Null if they could not be counted: then no hints are accepted. */
   tally: HintTally | null = null;
   damaged = 0;
   #isDamaged = false;
@@ -26,15 +24,14 @@ export class KeptHints {
 
   constructor(readonly engine: Engine, readonly log: Log, readonly onDamaged: () => void) {}
 
-  /** No hint may be stored or deleted meanwhile, otherwise the count would stay wrong. */
+  /** Counts the hints. The caller makes sure that no hint is stored or deleted meanwhile. */
   async count(): Promise<void> {
     const tally = new HintTally();
     try {
       for await (const { slot, entries } of this.#pages()) {
         for (const { key, record } of entries) {
           const hint = decodeHint(record);
-          if (hint === null) continue;
-          tally.add({ target: hint.target, count: 1, bytes: key.length + record.length }, slot);
+          if (hint !== null) tally.add(hint.target, slot, 1, key.length + record.length);
         }
       }
       this.tally = tally;
@@ -56,7 +53,7 @@ export class KeptHints {
     await this.count();
   }
 
-  /** Whether `isOne` accepts any hint. Also true if the hints have not been counted, or cannot be read. */
+  /** Whether `isOne` is true for any hint. Also returns true if the hints were not counted, or cannot be read. */
   async hasAny(isOne: (hint: HintRecord) => boolean): Promise<boolean> {
     if (this.tally === null) return true;
     try {
@@ -101,7 +98,7 @@ export class KeptHints {
       if (record === null) return null;
       const hint = decodeHint(record);
       if (hint === null) return await this.drop(slot, key, "it is not a hint");
-      return hint.target === target ? hint : null; // after damage, two targets may have hints in one slot
+      return hint.target === target ? hint : null; // after damage, the slot may have hints for other targets
     } catch (error) {
       if (isDamage(error)) return await this.drop(slot, key, error);
       this.log.warn("a hint could not be read", { error: String(error) });
@@ -123,16 +120,14 @@ export class KeptHints {
 
   #note(why: unknown): void {
     this.damaged++;
-    if (!this.#isDamaged) {
-      this.log.error("a hint is damaged, and its write is lost at this node", { why: String(why) });
-    }
+    const message = "a hint is damaged, and its write is lost at this node";
+    if (!this.#isDamaged) this.log.error(message, { why: String(why) });
     this.#isDamaged = true;
     this.onDamaged();
   }
 
   /**
-   * Rewrites damaged files. This may bring back older hints, which are then delivered once more. The caller must count
-   * the hints again.
+   * Rewrites damaged files. This may bring back older hints, so the caller must count the hints again.
    *
    * @throws {EngineError} rejects when the files cannot be rewritten now
    */
@@ -145,8 +140,7 @@ export class KeptHints {
     const slot = this.tally?.slotOf(target);
     if (slot === undefined) return { hints: [], next: null };
     try {
-      const limits = { limit: PAGE_HINTS, limitBytes: PAGE_BYTES };
-      const { entries, done } = await this.#scan(slot, after ?? undefined, limits);
+      const { entries, done } = await this.#scan(slot, after ?? undefined, PAGE);
       const hints = entries.flatMap(({ key, record }): Hint[] => {
         const hint = decodeHint(record);
         if (hint?.target !== target) return [];
@@ -160,30 +154,28 @@ export class KeptHints {
     }
   }
 
-  /** Deletes hints that have not changed. Returns their number. They are counted until the deletion is durable. */
+  /** Deletes these hints, except those that were changed after they were read. Returns how many were deleted. */
   async discard(target: NodeId, hints: readonly Hint[]): Promise<number> {
     const { tally } = this;
     const slot = tally?.slotOf(target);
     if (tally === null || slot === undefined) return 0;
-    const gone: Counted[] = [];
     const changes: Change[] = [];
+    let bytes = 0;
     for (const { key, object } of hints) {
       const record = await this.#record(slot, key);
       const hint = record && decodeHint(record);
       if (record === null || hint === null || !equalBytes(hint.object, object)) continue;
-      gone.push({ target, count: -1, bytes: -(key.length + record.length) });
       changes.push({ partition: slot, key, record: null });
+      bytes += key.length + record.length;
     }
-    if (gone.length === 0) return 0;
+    if (changes.length === 0) return 0;
     try {
-      const onDurable = () => {
-        for (const hint of gone) tally.add(hint, slot);
-      };
+      const onDurable = () => tally.add(target, slot, -changes.length, -bytes);
       this.engine.write(changes).then(onDurable, (error) => {
         this.#isBehind = true;
         this.log.warn("the removal of delivered hints is not durable yet", { error: String(error) });
       });
-      return gone.length;
+      return changes.length;
     } catch (error) {
       this.log.warn("delivered hints could not be removed", { error: String(error) });
       return 0;
@@ -194,7 +186,7 @@ export class KeptHints {
     try {
       return await this.engine.get(slot, key);
     } catch {
-      return null; // the hint stays, and a later round tries again
+      return null; // the hint stays, and is delivered again later
     }
   }
 }

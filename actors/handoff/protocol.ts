@@ -1,7 +1,6 @@
 /** The messages of the hint store, which keeps hints, and of the handoff, which delivers them. */
 
-import type { Mint, ReplicaRead, ReplicaWrite } from "../replica_store/protocol.ts";
-import type { PartitionEntry, Stamped } from "../replica_store/placement.ts";
+import type { Mint, PartitionEntry, ReplicaRead, ReplicaWrite, Stamped } from "../replica_store/protocol.ts";
 import type { ActorId, NodeId } from "../objects/ids.ts";
 
 /** An object to keep for a replica that is away. If `ticket` is 0, the sender needs no answer. */
@@ -25,27 +24,27 @@ export interface HintPage {
 }
 
 export type HintStoreProtocol = {
-  /** Answered with `coordinator.replicaWrote` when the object is durable. */
+  /** Keep an object as a hint. Answered with `coordinator.stored` when it is durable. */
   keep: [Keep, void];
-  /** Merge all hints for a key, whatever their target is. Answered with `coordinator.replicaRead`. */
+  /** Read all hints for a key, merged into one object. Answered with `coordinator.replicaRead`. */
   read: [ReplicaRead, void];
-  /** Create a version as `replica_store.mint` does, but merge it with the hints for the key. Local only. */
+  /** Create a version as `replica_store.mint` does, but merge it with the hints for the key. Sent only by this node. */
   mint: [HintedMint, void];
   /** Count the hints again. Sent by the store's own timer. */
   count: [Record<never, never>, void];
   targets: [Record<never, never>, readonly NodeId[]];
   page: [{ target: NodeId; after: Uint8Array | null }, HintPage];
-  /** Delete hints, unless they have changed since they were read. Local only. */
+  /** Delete hints, unless they have changed since they were read. Sent only by this node. */
   discard: [{ target: NodeId; hints: readonly Hint[]; isOutdated: boolean }, void];
-  /** Return how many hints a leaving member still has to hand on. */
+  /** Return how many hints a leaving member still has to hand on to other members. */
   left: [Record<never, never>, HintsLeft];
-  /** Refuse hints with a lower stamp from now on. False if the store still holds one, or cannot tell. Local only. */
+  /** Refuse hints from before this tombstone collection. `isClosed`: no such hint is left. Sent only by this node. */
   close: [{ epoch: number }, { isClosed: boolean }];
   describe: [Record<never, never>, HintStoreStatus];
 };
 
 export interface HintsLeft {
-  /** The epoch of the member's ring. A member that knows that it is leaving accepts no new hints. */
+  /** The epoch of the member's ring. It shows whether the member knows already that it must leave. */
   readonly epoch: number;
   /** The number of hints, including deleted ones that a crash could bring back. Null if they could not be counted. */
   readonly count: number | null;
@@ -62,15 +61,15 @@ export type HandoffProtocol = {
  */
 export type HintFate = "arrived" | "collected" | "failed";
 
-/** The hints for one target. */
+/** How many hints are kept for one member, and their size. */
 export type HintTarget = {
   readonly node: NodeId;
-  /** There is one hint for each key. */
+  /** The number of hints. Each key has at most one. */
   readonly count: number;
   readonly bytes: number;
 };
 
-/** The hint store's part of `status`. The counters are 0 when the store starts. */
+/** The hint store's part of the node's status report. The counters are 0 when the store starts. */
 export type HintStoreStatus = {
   /** How many hints are kept now, and their size. */
   readonly count: number;
@@ -82,7 +81,7 @@ export type HintStoreStatus = {
   readonly outdated: number;
   /** Objects that were refused because the store was full. */
   readonly refused: number;
-  /** Damaged places that were found when the store was opened, and since then. */
+  /** How many damaged places were found when the store was opened, and since then. */
   readonly damage: number;
   /** Whether hints that were acknowledged before this start may be missing. */
   readonly lossy: boolean;

@@ -1,4 +1,4 @@
-/** Changes that depend on the value that they change, such as "append" or "set if the key does not exist". Pure. */
+/** Pure functions for changes that depend on the present value, such as "append" or "set if the key is absent". */
 
 import { int64In, unitsIn } from "../objects/decimal.ts";
 import type { SiblingValue } from "../objects/object.ts";
@@ -8,17 +8,20 @@ import { LIMITS } from "../runtime/limits.ts";
 
 export type Current = Omit<SiblingValue, "crc32c">;
 
-/** When a value expires, in milliseconds since the Unix epoch. Never if it is absent. */
+/** The time when a value expires, in milliseconds since the Unix epoch. Without this time, the value never expires. */
 export interface Expiry {
   readonly expiresMs?: number;
 }
 
-/** Compares the new time of expiry with the present one. A value that never expires counts as the last to expire. */
+export function expiryOf(value: Expiry | null): Expiry {
+  return value?.expiresMs === undefined ? {} : { expiresMs: value.expiresMs };
+}
+
+/** `none`: the value has no expiry time yet. `some`: it has one. `later`, `sooner`: the new time is later or sooner. */
 export type ExpiryCondition = "none" | "some" | "later" | "sooner";
 
-/** A change of one key. */
 export type Change =
-  /** Replace the value. `greater` and `less` compare numbers, and are true if there is no value. */
+  /** Replace the value if `when` holds. `greater` and `less` compare the new number with the old one, if any. */
   | ({
     readonly kind: "set";
     readonly value: Uint8Array;
@@ -32,11 +35,11 @@ export type Change =
   | { readonly kind: "overwrite"; readonly offset: number; readonly value: Uint8Array }
   /** Add a decimal number, such as `-1.5`; with `isWhole`, a whole number of 64 bits. A missing value is 0. */
   | { readonly kind: "increment"; readonly amount: string; readonly isWhole: boolean }
-  /** Change when the value expires, if all conditions hold. A value that is set at the same time wins. */
+  /** Change the expiry time of the value, if all conditions in `only` hold. */
   | ({ readonly kind: "expire"; readonly only: readonly ExpiryCondition[] } & Expiry);
 
 export interface Effect {
-  /** The new value (null deletes the key) and the terms of the write. Absent if nothing is written. */
+  /** The new value (null deletes the key) and the options of the write. Absent if nothing is written. */
   readonly write?: (PutTerms & { readonly value: Uint8Array | null }) | undefined;
   /** The old value after `set`, `delete` and `expire`, the new one after `increment`, else null. */
   readonly answer: Uint8Array | null;
@@ -44,7 +47,7 @@ export interface Effect {
   readonly sizeBytes: number;
 }
 
-/** A change is impossible: the value is not a number, or would be too large. */
+/** Thrown if a change is impossible: the value is not a number, or would be too large. */
 export class ImpossibleChange extends Error {
   override readonly name = "ImpossibleChange";
   constructor(readonly code: "not-a-number" | "too-large", message: string) {
@@ -52,19 +55,19 @@ export class ImpossibleChange extends Error {
   }
 }
 
-/** `current` is null if the key does not exist. @throws {ImpossibleChange} */
+/** Returns what a change writes and answers. `current`: null if the key does not exist. @throws {ImpossibleChange} */
 export function effectOf(change: Change, current: Current | null): Effect {
   const answer = current?.value ?? null;
   const held = answer ?? NO_BYTES;
-  const kept = current?.expiresMs === undefined ? {} : { expiresMs: current.expiresMs };
+  const kept = expiryOf(current);
   const replaced = (value: Uint8Array): Effect => (
     { write: { value, ...kept, ...typeOf(current) }, answer: null, sizeBytes: value.length }
   );
   switch (change.kind) {
     case "set": {
-      const { value, when, keepsExpiry, expiresMs } = change;
+      const { value, when, keepsExpiry } = change;
       if (!MAY_SET[when](answer, value)) return { answer, sizeBytes: held.length };
-      const expiry = keepsExpiry ? kept : expiresMs !== undefined ? { expiresMs } : {};
+      const expiry = keepsExpiry ? kept : expiryOf(change);
       return { write: { value, ...expiry, ...typeOf(change) }, answer, sizeBytes: value.length };
     }
     case "delete":
@@ -82,17 +85,17 @@ export function effectOf(change: Change, current: Current | null): Effect {
       else if (unitsIn(present) === null || unitsIn(amount) === null) {
         throw new ImpossibleChange("not-a-number", "value is not a valid float");
       }
-      // The store adds the amount to the value that it holds. So no value is computed here.
+      // The replica adds the amount to the value that it holds, so the sum is not computed here.
       return { write: { value: encodeUtf8(amount), adds: true }, answer: null, sizeBytes: held.length };
     }
     case "expire": {
-      const { expiresMs, only } = change;
       const result = { answer, sizeBytes: held.length };
-      const [present, next] = [current?.expiresMs ?? Infinity, expiresMs ?? Infinity];
-      if (current === null || !only.every((condition) => HOLDS[condition](present, next))) return result;
+      const [present, next] = [current?.expiresMs ?? Infinity, change.expiresMs ?? Infinity];
+      if (current === null || !change.only.every((condition) => HOLDS[condition](present, next))) {
+        return result;
+      }
       const { value, writtenMs: ageMs } = current;
-      const expiry = expiresMs === undefined ? {} : { expiresMs };
-      return { write: { value, ageMs, ...expiry, ...typeOf(current) }, ...result };
+      return { write: { value, ageMs, ...expiryOf(change), ...typeOf(current) }, ...result };
     }
   }
 }
@@ -133,7 +136,7 @@ function checkWhole(value: string, amount: string): void {
 
 const NO_BYTES = new Uint8Array(0);
 
-/** Returns `held` with `bytes` at `offset`. */
+/** Returns a copy of `held` in which `bytes` begin at `offset`. */
 function joined(held: Uint8Array, offset: number, bytes: Uint8Array): Uint8Array {
   const sizeBytes = Math.max(held.length, offset + bytes.length);
   if (sizeBytes > LIMITS.valueBytes) {

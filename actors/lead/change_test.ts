@@ -14,7 +14,7 @@ function written(change: Change, current: typeof OLD | null) {
   return { ...(write && { write: { ...write, value } }), answer: answer && decodeUtf8(answer), sizeBytes };
 }
 
-Deno.test("a set writes only if the key is there, or is not there, as the caller wants", () => {
+Deno.test("a conditional set writes only if the key exists or, with the other condition, only if it does not", () => {
   const done = { write: { value: "new" }, answer: "old", sizeBytes: 3 };
   assertEquals(written(set, OLD), done);
   assertEquals(written({ ...set, when: "present" }, OLD), done);
@@ -23,7 +23,7 @@ Deno.test("a set writes only if the key is there, or is not there, as the caller
   assertEquals(written({ ...set, when: "present" }, null), { answer: null, sizeBytes: 0 });
 });
 
-Deno.test("a new value expires when the caller wants it or, if the caller says so, when the old value would have", () => {
+Deno.test("a new value expires at the given time or, with `keepsExpiry`, when the old value would have expired", () => {
   assertEquals(written({ ...set, expiresMs: 9 }, OLD).write, { value: "new", expiresMs: 9 });
   assertEquals(written({ ...set, keepsExpiry: true }, OLD).write, { value: "new", expiresMs: 7_000 });
   assertEquals(written({ ...set, keepsExpiry: true }, null).write, { value: "new" });
@@ -48,7 +48,7 @@ Deno.test("a delete of a missing key writes nothing", () => {
   assertEquals(written({ kind: "delete" }, null), { answer: null, sizeBytes: 0 });
 });
 
-Deno.test("an overwrite changes the same bytes as in an array that is long enough", () => {
+Deno.test("an overwrite of a part of a value has the same result as in an array, and fills gaps with zeros", () => {
   fc.assert(
     fc.property(
       fc.uint8Array({ maxLength: 20 }),
@@ -69,12 +69,12 @@ Deno.test("an overwrite changes the same bytes as in an array that is long enoug
   );
 });
 
-Deno.test("a value that would be too large is refused before memory is taken for it", () => {
+Deno.test("a change that would make a value too large is refused before memory is allocated", () => {
   const change = { kind: "overwrite", offset: 2 ** 50, value: encodeUtf8("x") } as const;
   assertThrows(() => effectOf(change, null), ImpossibleChange, `the limit is ${LIMITS.valueBytes}`);
 });
 
-Deno.test("only whole numbers of 64 bits can be incremented by a command that needs them", () => {
+Deno.test("an increment with `isWhole` is refused if the value or the sum is no integer of 64 bits", () => {
   const written = (held: string | null, amount: string) => {
     const current = held === null ? null : { value: encodeUtf8(held), writtenMs: 1 };
     const { value, adds } = effectOf({ kind: "increment", amount, isWhole: true }, current).write!;
@@ -97,7 +97,7 @@ Deno.test("only whole numbers of 64 bits can be incremented by a command that ne
   assertEquals(float.write, { value: encodeUtf8("0.5"), adds: true });
 });
 
-Deno.test("a change of the time to live keeps the value and its age, and may depend on the present time to live", () => {
+Deno.test("a change of the expiry keeps the value and its time of writing, and can depend on the old expiry", () => {
   const forever = { value: OLD.value, writtenMs: OLD.writtenMs };
   const allowed = (
     only: ExpiryCondition | readonly ExpiryCondition[],

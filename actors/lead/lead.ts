@@ -5,10 +5,10 @@
  * is lost, or both stay as siblings.
  *
  * The idea: one node makes all such changes of a key, one after the other. This node is the lead of the key: the first
- * of its owners that can be reached. It reads the key from R replicas, and writes the new value with their context.
+ * of its owners that can be reached. It reads the key from R replicas, and writes with the context of this read.
  *
  * The limit: while nodes cannot reach each other, a key may have two leads, and two conditional writes may both
- * succeed. Their values become siblings, and readers of the Redis port see the youngest. So this is not a lock.
+ * succeed. Their values become siblings, and Redis clients see the youngest. So conditional writes are not locks.
  */
 
 import type { Failure } from "../coordinator/protocol.ts";
@@ -17,11 +17,11 @@ import type { GossiperProtocol } from "../gossiper/protocol.ts";
 import { youngest } from "../objects/conflicts.ts";
 import type { NodeId } from "../objects/ids.ts";
 import { CoordinatorClient } from "../requests/coordinator_client.ts";
+import { JoinedRequests } from "../requests/joined_requests.ts";
 import { Questions } from "../requests/questions.ts";
 import { partitionOf, preferenceList, type Ring } from "../ring_manager/ring.ts";
 import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
 import { toHex } from "../runtime/bytes.ts";
-import type { Clock } from "../runtime/environment.ts";
 import { periodic } from "../runtime/periodic.ts";
 import { AskError } from "../runtime/protocol.ts";
 import { effectOf, ImpossibleChange } from "./change.ts";
@@ -32,10 +32,7 @@ export interface LeadOptions {
   readonly ring: () => Ring;
 }
 
-/**
- * How long this node waits for another lead, which may need two seconds on a busy machine. It may have made the change,
- * so no second lead is asked afterwards.
- */
+/** How long to wait for the lead. After that, the change fails: it may have been made, so no other node is asked. */
 const PATIENCE_MS = 3_000;
 const SWEEP_MS = 250;
 
@@ -44,84 +41,65 @@ export function lead(options: LeadOptions): ActorSpec<LeadProtocol> {
     name: "lead",
     reentrant: true,
     start(context) {
-      const changes = new Changes(context);
-      const questions = new Questions();
+      const lead = new Lead(options, context);
       return {
-        change: (change) => route(options, context, changes, questions, change),
-        peerLost: ({ node }) => questions.onPeerLost(node),
-        apply: (change) => changes.make(change, true), // the sender can ask no other node
-        answer: (answer) => changes.coordinator.answer(answer),
-        abandoned: () => changes.coordinator.abandon(),
-        tick: periodic(context, "tick", () => changes.coordinator.sweep(), () => SWEEP_MS),
+        change: (change) => lead.route(change),
+        peerLost: ({ node }) => lead.questions.onPeerLost(node),
+        apply: (change) => lead.make(change, true), // patient: the sender can ask no other node
+        answer: (answer) => lead.coordinator.answer(answer),
+        abandoned: () => lead.coordinator.abandon(),
+        tick: periodic(context, "tick", () => lead.coordinator.sweep(), () => SWEEP_MS),
       };
     },
   };
 }
 
-/** Find the lead of a key, and let it make the change. */
-async function route(
-  { node, ring }: LeadOptions,
-  context: ActorContext<LeadProtocol>,
-  changes: Changes,
-  questions: Questions,
-  { patient = false, ...change }: LeadProtocol["change"][0],
-): Promise<ChangeOutcome> {
-  const gossiper = context.ref<GossiperProtocol>("gossiper");
-  const members = await gossiper.ask("describe", {}, { timeoutMs: PATIENCE_MS }).catch((): null => null);
-  if (members === null) return failure("unavailable", "this node is busy; try again", true);
-  const request = { ...change, requestId: changes.coordinator.requestId() };
-  const liveness = new Map<NodeId, Liveness>(members.map((member) => [member.node, member.liveness]));
-  const current = ring();
-  for (const { id } of preferenceList(current, partitionOf(change.key, current.partitions))) {
-    if (id === node) return await changes.make(request, patient);
-    if (liveness.get(id) !== "alive") continue;
-    try {
-      const timeoutMs = Math.min(PATIENCE_MS, change.timeoutMs);
-      return await context.ref<LeadProtocol>({ node: id, actor: "lead" })
-        .ask("apply", { ...request, timeoutMs }, { timeoutMs, signal: questions.signalOf(id) });
-    } catch (error) {
-      if (!(error instanceof AskError)) throw error;
-      if (error.definite || error.code === "unreachable") continue; // certainly not done there: ask the next owner
-      return failure("timeout", "the node that makes such changes of this key did not answer", false);
-    }
-  }
-  return failure("unavailable", "no owner of the key can be reached", true);
-}
-
-/** Makes changes at this node. Changes of the same key are made one after the other. */
-class Changes {
+class Lead {
   readonly coordinator: CoordinatorClient;
-  readonly #clock: Clock;
-  /** Maps each key that is being changed to its last change. */
-  readonly #last = new Map<string, Promise<ChangeOutcome>>();
+  readonly questions = new Questions();
+  readonly #changes = new JoinedRequests<ChangeOutcome>();
 
-  constructor(context: ActorContext<LeadProtocol>) {
+  constructor(readonly options: LeadOptions, readonly context: ActorContext<LeadProtocol>) {
     this.coordinator = new CoordinatorClient(context);
-    this.#clock = context.environment.clock;
   }
 
-  /** @param patient see `ClientRequest.patient` */
+  /** Find the lead of a key, which is the first owner that can be reached, and let it make the change. */
+  async route({ patient = false, ...change }: LeadProtocol["change"][0]): Promise<ChangeOutcome> {
+    const gossiper = this.context.ref<GossiperProtocol>("gossiper");
+    const members = await gossiper.ask("describe", {}, { timeoutMs: PATIENCE_MS }).catch((): null => null);
+    if (members === null) return failure("unavailable", "this node is busy; try again", true);
+    const request = { ...change, requestId: this.coordinator.requestId() };
+    const liveness = new Map<NodeId, Liveness>(members.map((member) => [member.node, member.liveness]));
+    const ring = this.options.ring();
+    for (const { id } of preferenceList(ring, partitionOf(change.key, ring.partitions))) {
+      if (id === this.options.node) return await this.make(request, patient);
+      if (liveness.get(id) !== "alive") continue;
+      try {
+        const timeoutMs = Math.min(PATIENCE_MS, change.timeoutMs);
+        return await this.context.ref<LeadProtocol>({ node: id, actor: "lead" })
+          .ask("apply", { ...request, timeoutMs }, { timeoutMs, signal: this.questions.signalOf(id) });
+      } catch (error) {
+        if (!(error instanceof AskError)) throw error;
+        if (error.definite || error.code === "unreachable") continue; // certainly not done there: ask the next owner
+        return failure("timeout", "the node that makes such changes of this key did not answer", false);
+      }
+    }
+    return failure("unavailable", "no owner of the key can be reached", true);
+  }
+
+  /** Make a change at this node, after the earlier changes of the same key. `patient`: wait for silent replicas. */
   make(change: IdentifiedChange, patient: boolean): Promise<ChangeOutcome> {
-    const deadline = this.#clock.now() + change.timeoutMs;
-    const id = toHex(change.key);
-    const before = this.#last.get(id);
-    const make = () => this.#make(change, deadline, patient);
-    const made = before === undefined ? make() : before.then(make);
-    this.#last.set(id, made);
-    const forget = () => {
-      if (this.#last.get(id) === made) this.#last.delete(id);
-    };
-    made.then(forget, forget);
-    return made;
+    const deadline = this.#now() + change.timeoutMs;
+    return this.#changes.run(toHex(change.key), () => this.#make(change, deadline, patient), false);
   }
 
-  /** Does nothing after the deadline: while this node was paused, another lead may have changed the key. */
+  /** Makes a change, but not after the deadline: another lead may have changed the key while this node was paused. */
   async #make(
     { key, change, requestId }: IdentifiedChange,
     deadline: number,
     patient: boolean,
   ): Promise<ChangeOutcome> {
-    const remainingMs = () => deadline - this.#clock.now();
+    const remainingMs = () => deadline - this.#now();
     const late = failure("overloaded", "too many changes of this key at the same time; try again", true);
     if (remainingMs() <= 0) return late;
     const read = await this.coordinator.get(key, { patient, timeoutMs: remainingMs() });
@@ -141,8 +119,12 @@ class Changes {
       return { ...done, answer: sum, sizeBytes: sum.length };
     } catch (error) {
       if (!(error instanceof ImpossibleChange)) throw error;
-      return { ok: false, code: error.code, message: error.message, definite: true };
+      return failure(error.code, error.message, true);
     }
+  }
+
+  #now(): number {
+    return this.context.environment.clock.now();
   }
 }
 

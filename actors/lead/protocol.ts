@@ -1,10 +1,9 @@
-/** The messages of the actor `lead`. */
+/** The messages of the actor `lead`, which makes changes that depend on the present value of a key. */
 
 import type { ClientRequest, Failure, OriginProtocol } from "../coordinator/protocol.ts";
 import type { NodeId, RequestId } from "../objects/ids.ts";
 import type { Change, Effect } from "./change.ts";
 
-/** A change of one key. */
 export interface KeyChange {
   readonly key: Uint8Array;
   readonly change: Change;
@@ -25,13 +24,13 @@ export interface IdentifiedChange extends KeyChange {
 }
 
 export type LeadProtocol = OriginProtocol & {
-  /** Make a change at the lead of its key, which may be another node. Local only. */
+  /** Find the key's lead (the first owner that can be reached), and let it make the change. Sent only by this node. */
   change: [KeyChange & Pick<ClientRequest, "patient">, ChangeOutcome];
-  /** Make a change at this node, because the sender considers it the lead of the key. */
+  /** Make a change at this node, because the sender considers this node the lead of the key. */
   apply: [IdentifiedChange, ChangeOutcome];
-  /** The connection to a member broke. The member may have made the changes that it has not answered. Local only. */
+  /** The connection to a member broke. The member may have made changes without answering. Sent only by this node. */
   peerLost: [{ node: NodeId }, void];
-  /** The coordinator has crashed, and has lost its requests under way. */
+  /** This node's coordinator has crashed, and will not answer the requests that were under way. */
   abandoned: [Record<never, never>, void];
   /** Answer requests whose deadline has passed. Sent by the actor's own timer. */
   tick: [Record<never, never>, void];

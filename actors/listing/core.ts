@@ -19,7 +19,7 @@ export interface OwnerPage extends Pick<KeyPage, "keys" | "next"> {
 
 export interface Candidate {
   readonly key: Uint8Array;
-  /** Owners that have different objects of the key. The other owners have the same objects as these. */
+  /** One owner for each different copy of the key's object. All other owners have the same copy as one of these. */
   readonly owners: readonly NodeId[];
 }
 
@@ -35,25 +35,25 @@ export interface Named {
   readonly itemType?: number;
 }
 
-/** A part of an ordered list of keys. It continues after the key `next`; null at its end. */
+/** A part of an ordered list of keys. The next part begins after the key `next`; null if this is the last part. */
 export interface Part<K> {
   readonly keys: readonly K[];
   readonly next: Uint8Array | null;
 }
 
-/** The answer of one owner that was `asked` for objects. It may cover only the first of the keys. */
+/** One owner's answer to a request for the objects of the keys `asked`. It may cover only the first `done` keys. */
 export interface OwnerObjects extends Pick<Objects, "entries" | "done"> {
   readonly asked: readonly Uint8Array[];
 }
 
 const MOST_AT_ONCE = 16;
 
-/** Whether an owner counts towards R. `copy` is its answer to a read, which fails if the copy may lack writes. */
+/** Whether an owner's answer counts towards R. `copy` is an error if the owner's copy may lack writes. */
 function counts({ ok, isDamaged }: KeyPage, copy: ReadAnswer): boolean {
   return ok && !isDamaged && copy.ok;
 }
 
-/** Merges the pages of several owners. The result ends where the shortest page ends. */
+/** Merges the pages of several owners, up to the smallest key at which a page ends: that owner may have more keys. */
 function merged(pages: readonly OwnerPage[]): Part<Candidate> {
   const next = earliest(pages.map((page) => page.next));
   const all = pages
@@ -106,12 +106,12 @@ function existing(
 }
 
 /**
- * Merges several ranges of stored keys (`rangesAfter`) into one ordered list of clients' keys. A key that has a value
- * and items is in the list only once, unless a page has only deleted items of the key.
+ * Merges the keys and their items (such as hash fields) from several ranges (`rangesAfter`) into one ordered list of
+ * clients' keys. A key that has several items appears only once.
  */
 export function named(parts: readonly Part<Pick<Found, "key">>[]): Part<Named> {
   const [next = null] = parts.flatMap((part) => part.next ?? []).sort((a, b) =>
-    // The items of a key come after the key itself.
+    // For the same key, prefer the position of an item: if the next page began after the key, it would skip the items.
     compareBytes(nameOf(a), nameOf(b)) || Number(isItemKey(b)) - Number(isItemKey(a))
   );
   const end = next && nameOf(next);
@@ -131,17 +131,17 @@ export function named(parts: readonly Part<Pick<Found, "key">>[]): Part<Named> {
     else if (last.itemType === undefined) keys[keys.length - 1] = { ...last, itemType };
   }
   const last = keys.at(-1);
-  // One item of a key is enough. The others need not be read.
+  // If an item of the last key was found, the list contains this key. Then the next page skips the key's other items.
   const isDone = end !== null && last?.itemType !== undefined && equalBytes(last.key, end);
   return { keys, next: isDone ? end : next };
 }
 
-/** The stored key of the client's key that a stored key belongs to. */
+/** For an item, such as a hash field: the stored key of the hash. Any other stored key is returned unchanged. */
 function nameOf(stored: Uint8Array): Uint8Array {
   return storedKeyOf(clientKeyOf(stored));
 }
 
-/** Joins the parts of successive partitions. Parts after an unfinished one are left out. */
+/** Joins the keys of successive partitions. Stops at the first partition from which some keys are still missing. */
 export function joined<K extends { readonly key: Uint8Array }>(
   from: number,
   parts: readonly Part<K>[],
@@ -159,13 +159,13 @@ export function joined<K extends { readonly key: Uint8Array }>(
   return { keys, next: { partition, after: null } };
 }
 
-/** How many partitions to read at a time. The number grows slowly, so that few are read in vain. */
+/** How many partitions to read at the same time. Grows slowly, because a few partitions may have enough keys. */
 export function lookahead(looked: number, found: number, missing: number): number {
   const expected = found === 0 ? Infinity : Math.ceil(missing * looked / found);
   return Math.max(1, Math.min(expected, 2 * looked, MOST_AT_ONCE));
 }
 
-/** One owner may have missed a write, so all must report an empty partition. Null: unknown. */
+/** Whether all owners say that the partition has no keys. A digest is null if its owner has not answered. */
 function isEmpty(digests: readonly (Uint8Array | null)[]): boolean {
   return digests.every((digest) => digest !== null && decodeDigest(digest).keys === 0);
 }

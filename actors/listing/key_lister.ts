@@ -6,8 +6,8 @@
  * their copies (`actors/repair/exchange.ts`). Then the lister fetches one object for each key, or several if the hashes
  * differ, to see whether the key was deleted or has expired.
  *
- * If fewer than R owners can answer, the request fails: no key is left out silently. But while owners are down, a key
- * may be missing that only a stand-in has acknowledged, until its hint is delivered.
+ * If fewer than R owners can answer, the request fails: no key is left out silently. But if a new key was written while
+ * its owners were down, only stand-ins have it. The list lacks this key until they have delivered their hints.
  */
 
 import type { Failure } from "../coordinator/protocol.ts";
@@ -18,7 +18,7 @@ import { seenIn } from "../objects/object.ts";
 import { clientKeyOf, readStoredKey, storedKeyOf } from "../objects/stored_key.ts";
 import { storeOf } from "../repair/exchange.ts";
 import { Questions } from "../requests/questions.ts";
-import type { Placement } from "../replica_store/placement.ts";
+import type { Placement } from "../replica_store/protocol.ts";
 import { type Stretch, TREE_ITEMS } from "../replica_store/tree_protocol.ts";
 import { partitionOf, preferenceList, type Ring } from "../ring_manager/ring.ts";
 import { concatBytes } from "../runtime/bytes.ts";
@@ -72,7 +72,7 @@ const PAUSE_MS = 100;
 /** An owner that has not answered is avoided for this long. */
 const AVOID_MS = 10_000;
 const NOTHING: Part<never> = { keys: [], next: null };
-/** Used to ask an owner whether its copy is complete. Any key works. */
+/** This key is read only to learn whether an owner's copy of a partition is complete. Any key works. */
 const ANY_KEY = Uint8Array.of(0);
 
 export function keyLister(options: KeyListerOptions): ActorSpec<KeyListerProtocol> {
@@ -134,7 +134,7 @@ class KeyLister {
     const items = part.keys.map(({ key, object, values }) => {
       return { item: nameOf(key), values, context: encodeContext(seenIn(object), key, clusterId) };
     });
-    // The next request begins with the first possible name after the last one.
+    // The next request begins with the first possible name after `part.next`: the same name, followed by a byte 0.
     return { ok: true, items, next: part.next && concatBytes(nameOf(part.next), Uint8Array.of(0)) };
   }
 
@@ -142,7 +142,7 @@ class KeyLister {
     const partition = partitionOf(storedKeyOf(key), this.options.ring().partitions);
     const deadline = this.#now() + timeoutMs;
     const range = allItems(key);
-    // The first items may have been deleted, so each further step reads more of them.
+    // The first items may have been deleted. So if a step finds no item that exists, the next step reads more items.
     for (let { after } = range, most = 1;; most = Math.min(8 * most, MOST_LISTED)) {
       const part = await this.#read({ partition, range: { ...range, after }, most, deadline });
       if ("ok" in part) return part;
@@ -194,7 +194,7 @@ class KeyLister {
     return { ok: true, keys: keys.map(listed), next: null };
   }
 
-  /** Finds empty partitions, from `from` on. Each owner is asked only once about all of them. */
+  /** Finds the empty partitions from `from` on. Each owner is asked only once, about all its partitions. */
   async #emptyPartitions(from: number): Promise<ReadonlySet<number>> {
     const ring = this.options.ring();
     const partitions = Array.from({ length: ring.partitions }, (_, partition) => partition)
@@ -212,7 +212,7 @@ class KeyLister {
           store.ask("standing", {}, terms),
           store.ask("inspect", { key: ANY_KEY, partition: places[0]!.partition }, terms),
         ]));
-      // An incomplete copy may have lost its keys. Then the partitions of this owner are read one by one.
+      // If an owner's copy is incomplete, it may lack keys. So its partitions do not count as empty.
       const isComplete = answers !== null && answers[1].incomplete.length === 0 && answers[2].ok;
       for (const [i, { partition }] of places.entries()) {
         digests.get(partition)!.push(isComplete ? answers[0].digests[i] ?? null : null);
@@ -230,7 +230,7 @@ class KeyLister {
     return named(parts);
   }
 
-  /** If reading fails, tries again for a while. */
+  /** Reads a range of keys. If this fails, tries again for a while. */
   async #read(task: ReadTask): Promise<Part<Found> | Failure> {
     const { clock } = this.context.environment;
     const until = Math.min(task.deadline, clock.now() + PATIENCE_MS);
@@ -267,10 +267,10 @@ class KeyLister {
     return [...owners].sort((a, b) => rank(a) - rank(b));
   }
 
-  /** Returns null if the owner does not answer, or if its copy is incomplete or damaged. */
+  /** Asks an owner for keys. Returns null without an answer, or if the owner's copy of the partition is not intact. */
   async #keysOf(owner: NodeId, stretch: Stretch & { readonly most: number }): Promise<OwnerPage | null> {
     const { partition } = stretch;
-    // A store handles its messages in order. So if its copy is complete, this is also true for the keys.
+    // `inspect` tells whether the owner's copy is complete. It is answered last, so that it also holds for the keys.
     const answers = await this.#ask(owner, (store, terms) =>
       Promise.all([
         store.ask("treeKeys", stretch, terms),
@@ -295,7 +295,7 @@ class KeyLister {
     return arrived.length === answers.length ? arrived : null;
   }
 
-  /** Returns null if the owner does not answer. */
+  /** Sends messages to the store of an owner. Returns null if the owner does not answer. */
   async #ask<T>(
     owner: NodeId,
     ask: (store: ReturnType<typeof storeOf>, terms: AskOptions) => Promise<T>,

@@ -23,39 +23,39 @@ export type ListRequest = {
   readonly timeoutMs: number;
 };
 
-/** A key that has a value or items. */
+/** A key that has a value, or items such as the fields of a hash. */
 export type ListedKey = {
   readonly key: Uint8Array;
   readonly hasValue: boolean;
-  /** The type of the first item (`ITEM_TYPES`); absent if there are none. */
+  /** The type of the key's first item, one of `ITEM_TYPES`. Absent if the key has no items. */
   readonly itemType?: number;
 };
 
-/** The next keys of a listing. There may be none although the listing goes on. */
+/** The next keys of a listing. `keys` may be empty although more keys follow. */
 export type Listed = {
   readonly ok: true;
-  /** Partition by partition, and in ascending order within a partition. */
+  /** Ordered by partition, and within a partition by key. */
   readonly keys: readonly ListedKey[];
-  /** The place to continue from; null if the listing is complete. */
+  /** Where the next request continues; null if the listing is complete. */
   readonly next: Place | null;
 };
 
 export const MOST_LISTED = 1000;
 
-/** Asks for the next items of a key (`actors/objects/stored_key.ts`). */
+/** Asks for the next items of a key, such as the fields of a hash (`actors/objects/stored_key.ts`). */
 export type ItemsRequest = {
   readonly key: Uint8Array;
-  /** One of `ITEM_TYPES`. */
+  /** The type of the items, one of `ITEM_TYPES`. */
   readonly type: number;
-  /** The first name that may be in the answer: `next` of the previous answer. Null: begin with the first item. */
+  /** The first item name that may be in the answer: `next` of the previous answer. Null: begin with the first item. */
   readonly from: Uint8Array | null;
-  /** All names in the answer are less than this one. Null: up to the last item. */
+  /** All item names in the answer are less than this one. Null: up to the last item. */
   readonly to: Uint8Array | null;
   readonly most: number;
   readonly timeoutMs: number;
 };
 
-/** An item of a key, with what a read of the item would return. */
+/** An item of a key, such as a field of a hash, with its values. */
 export type ListedItem = {
   readonly item: Uint8Array;
   /** Concurrent writes may have left several values. */
@@ -64,17 +64,17 @@ export type ListedItem = {
   readonly context: Uint8Array;
 };
 
-/** The next items of a key, in ascending order. There may be none although more follow. */
+/** The next items of a key, such as the fields of a hash, in order. `items` may be empty although more follow. */
 export type ListedItems = {
   readonly ok: true;
   readonly items: readonly ListedItem[];
-  /** The name from which to continue; null if there are no more items. */
+  /** The item name from which to continue; null if there are no more items. */
   readonly next: Uint8Array | null;
 };
 
 export type FirstItemRequest = Pick<ItemsRequest, "key" | "timeoutMs">;
 
-/** The first item of a key; null if the key has none. */
+/** The first item of a key, such as a field of a hash. `item` is null if the key has no items. */
 export type FirstItem = {
   readonly ok: true;
   readonly item: { readonly type: number; readonly values: readonly SiblingValue[] } | null;
@@ -88,8 +88,7 @@ export type KeyListerProtocol = {
    */
   list: [ListRequest, Listed | Failure];
   items: [ItemsRequest, ListedItems | Failure];
-  /** Return the first item of a key, of any type. */
   firstItem: [FirstItemRequest, FirstItem | Failure];
-  /** The connection to a member broke. Local only. */
+  /** The connection to a member broke. Sent only by this node. */
   peerLost: [{ node: NodeId }, void];
 };

@@ -1,11 +1,11 @@
-/** Ranges of stored keys (`actors/objects/stored_key.ts`). */
+/** Computes ranges of stored keys (`actors/objects/stored_key.ts`). */
 
 import { itemKeyOf, itemsPrefixOf, readStoredKey, storedKeyOf } from "../objects/stored_key.ts";
 import type { Cut } from "../repair/digest.ts";
 import { compareBytes } from "../runtime/bytes.ts";
 import { LIMITS } from "../runtime/limits.ts";
 
-/** A range of keys that begins after the key `after`, and ends with the key `upTo`. Null: no such limit. */
+/** All keys after the key `after`, up to and including the key `upTo`. Null: no limit on this side. */
 export interface KeyRange {
   readonly after: Cut;
   readonly upTo: Cut;
@@ -15,9 +15,9 @@ const ALL: KeyRange = { after: null, upTo: null };
 const ITEMS: KeyRange = rangeOf(itemsPrefixOf(new Uint8Array(0)));
 
 /**
- * Returns the ranges of stored keys in which a listing goes on: the clients' keys with a prefix, and their items. In a
- * listing, the items of a key follow the key itself. So if the listing goes on after a key, its items are left out, and
- * if it goes on after an item, the other items of that key are not.
+ * Returns the ranges of stored keys in which a listing continues: the clients' keys with a prefix, and their items,
+ * such as hash fields. If `after` is a client's key, its items are skipped. If `after` is an item, the listing
+ * continues with the next item of the same key.
  */
 export function rangesAfter(prefix: Uint8Array, after: Cut): readonly KeyRange[] {
   const last = after && (readStoredKey(after) ?? { key: after });
@@ -36,7 +36,7 @@ function both(a: KeyRange, b: KeyRange): KeyRange {
   return { after: later(a.after, b.after), upTo: isFirst ? a.upTo : b.upTo };
 }
 
-/** The keys with a prefix. For `user:` they come after `user9\xff\xff…`, up to `user:\xff\xff…`. */
+/** The range of all keys with a prefix. For `user:`, it begins after `user9\xff\xff…` and ends at `user:\xff\xff…`. */
 export function rangeOf(prefix: Uint8Array): KeyRange {
   return prefix.length === 0 ? ALL : { after: keyBefore(prefix), upTo: filledUp(prefix) };
 }
@@ -46,7 +46,7 @@ export function allItems(parent: Uint8Array): KeyRange {
   return { after: before!.subarray(0, -1), upTo: behind! };
 }
 
-/** The items of a key from the item `from` to the last one before `to`. Null: no such limit. */
+/** The range of a key's items, such as hash fields, with names from `from` on and before `to`. Null: no limit. */
 export function itemRange(parent: Uint8Array, type: number, from: Cut, to: Cut): KeyRange {
   const all = itemKeyOf(parent, type, new Uint8Array(0));
   return {

@@ -1,9 +1,9 @@
 /**
- * Limits a listing to the keys that a user may read. Pure.
+ * Limits a listing to the keys that a user may read. Pure functions.
  *
- * A user may have several prefixes. The key lister then searches the range from the first to the last of them, and the
- * other keys in this range are left out of the answer. The user must not learn them from the place where the listing
- * continues, either. So this place is moved to the next prefix of the user.
+ * A user may be limited to keys with certain prefixes. The key lister then searches the range from the first to the
+ * last prefix, and the keys that the user may not read are removed from the answer. The answer also says after which
+ * key the listing continues. If the user may not read this key, the user's next prefix is used.
  */
 
 import type { User } from "../access/users.ts";
@@ -13,10 +13,7 @@ import { compareBytes, encodeUtf8 } from "../runtime/bytes.ts";
 import type { Listed, ListRequest, Place } from "./protocol.ts";
 import { rangeOf } from "./range.ts";
 
-/**
- * Limits a request to the keys that a user may read; `user` is null if nobody has to log in. The new prefix is as long
- * as possible, so that few other keys are read.
- */
+/** Narrows the prefix of a request to the keys that the user may read. `user` is null if nobody has to log in. */
 export function narrowed(user: User | null, request: ListRequest): ListRequest | Failure {
   const { prefix } = request;
   const own = prefixesOf(user);
@@ -27,7 +24,6 @@ export function narrowed(user: User | null, request: ListRequest): ListRequest |
   return { ok: false, code: "forbidden", message, definite: true };
 }
 
-/** Removes the keys that the user may not read from the answer. */
 export function readable(user: User | null, answer: Listed | Failure): Listed | Failure {
   const own = prefixesOf(user);
   if (own === null || !answer.ok) return answer;
@@ -41,7 +37,7 @@ export function readable(user: User | null, answer: Listed | Failure): Listed | 
   };
 }
 
-/** The place before the user's next prefix. */
+/** Returns the place in the listing where the next keys begin that the user may read. */
 function nextPrefix(own: readonly Uint8Array[], { partition, after }: Place): Place {
   const last = storedKeyOf(clientKeyOf(after!));
   const [first] = own.flatMap((prefix) => rangeOf(storedKeyOf(prefix)).after ?? [])
@@ -50,7 +46,7 @@ function nextPrefix(own: readonly Uint8Array[], { partition, after }: Place): Pl
   return first === undefined ? { partition: partition + 1, after: null } : { partition, after: first };
 }
 
-/** Null if the user may read all keys. */
+/** The prefixes of the keys that a user may read; null if the user may read all keys. */
 function prefixesOf(user: User | null): readonly Uint8Array[] | null {
   return user === null || user.prefixes.length === 0 ? null : user.prefixes.map(encodeUtf8);
 }

@@ -7,7 +7,7 @@
  * from the other members, and until then its answers do not count for reads.
  *
  * Files that no longer change are copied as hard links, which costs neither time nor space. For a backup on another
- * file system, the node first makes a snapshot of hard links beside its data, and then copies the files from there.
+ * file system, the node first makes such links beside its data, and then copies the linked files.
  */
 
 import { isAbsolute, relative, resolve } from "node:path";
@@ -26,14 +26,14 @@ export interface BackupSource {
   readonly settings: Settings;
   readonly environment: Environment;
   readonly journal: NodeJournal;
-  /** Resolves to the statistics that the store had when the copy began. */
+  /** Copies the node's store. Resolves to the statistics that the store had when the copy began. */
   copyStore(directory: string, onProgress: OnProgress): Promise<EngineStats>;
   describe(): Pick<BackupManifest, "denamo" | "node" | "address" | "cluster">;
 }
 
 const SNAPSHOT = "snapshot";
 
-/** Resolves to a refusal if no backup can be made in `directory`, or if the disk fails. */
+/** Makes a backup in `directory`. If this is not possible, or the disk fails, the outcome says why. */
 export async function backUp(
   source: BackupSource,
   directory: string,

@@ -41,7 +41,7 @@ export async function markAsBackup(path: string, environment: JournalEnvironment
   await journal.setAll(backupFacts(journal));
 }
 
-/** Make a restored directory part of a new cluster, and return its ring; see `offline/restore.ts`. */
+/** Make a restored directory part of a new cluster, and return the cluster's ring; see `offline/restore.ts`. */
 export async function beginCluster(path: string, environment: JournalEnvironment): Promise<Ring> {
   await using journal = await openJournal({ path }, environment);
   const old = loadVote(journal).ring;
@@ -57,9 +57,9 @@ export async function beginCluster(path: string, environment: JournalEnvironment
 
 export function loadVote(journal: NodeJournal): Acceptor {
   const kept = journal.get(VOTE);
-  if (kept === null) throw new Error("the node's journal has lost its ring");
+  if (kept === null) throw new Error("the journal has no ring: the node has not finished its first start");
   const decoded = decodeAcceptor(kept);
-  if (!decoded.ok) throw new Error(`the ring in the node's journal: ${decoded.message}`);
+  if (!decoded.ok) throw new Error(`the ring in the node's journal cannot be read: ${decoded.message}`);
   return decoded.acceptor;
 }
 
@@ -72,7 +72,7 @@ export async function saveVote(journal: NodeJournal, vote: Uint8Array): Promise<
   if (clusterId !== before.clusterId || epoch !== before.epoch) await journal.forgetReplaced();
 }
 
-/** See `OperatorOptions.asked`. */
+/** Loads and saves the address of the member that was asked to admit this node, until the outcome is known. */
 export function askedOf(journal: NodeJournal): OperatorOptions["asked"] {
   return {
     load: () => {
@@ -104,7 +104,7 @@ export async function ringOf(
   return ring;
 }
 
-/** Throws if the settings contradict the ring. The ring of a node that is alone gets the node's present address. */
+/** Throws if the settings contradict the ring. If the node is the only member, its address in the ring is updated. */
 function checkKept(ring: Ring, settings: Settings, journal: NodeJournal, address: string): Ring {
   const differs = (what: string, configured: unknown, was: unknown) =>
     new Error(

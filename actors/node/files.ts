@@ -1,7 +1,7 @@
 /** Lists, copies and removes directories with everything in them. */
 
 import { type Clock, type Disk, DiskError } from "../runtime/environment.ts";
-import { makeDurableDirectory, writeAll } from "../../storage/files.ts";
+import { makeDurableDirectory, pause, writeAll } from "../../storage/files.ts";
 
 export type OnProgress = (fraction: number) => void;
 
@@ -67,7 +67,7 @@ export function removeTree(disk: Disk, directory: string): void {
   disk.remove(directory);
 }
 
-/** Copy files durably and in the given order. After a crash, the first files are there, and each is complete. */
+/** Copy files durably, one after the other. After a crash, every file that exists under its final name is complete. */
 export async function copyFiles(
   { disk, clock }: { readonly disk: Disk; readonly clock: Clock },
   files: readonly FileBelow[],
@@ -83,7 +83,7 @@ export async function copyFiles(
     await makeDurableDirectory(disk, directory);
     const onBytes = (copied: number) => {
       onProgress(Math.min(1, (done + copied) / total));
-      return new Promise<void>((resolve) => void clock.after(0, resolve));
+      return pause(clock);
     };
     await copyFile(disk, `${from}/${path}`, target, onBytes);
     await disk.syncDirectory(directory);
@@ -91,7 +91,7 @@ export async function copyFiles(
   }
 }
 
-/** The copy gets its final name only when it is complete and durable. */
+/** Copies a file. The copy gets its final name only when it is complete and durable. */
 async function copyFile(
   disk: Disk,
   from: string,

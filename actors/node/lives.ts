@@ -3,8 +3,7 @@
  *
  * The problem: an older copy of a node's disk is put back. It does not show that the node has acknowledged writes and
  * given votes since then. The naive attempt: every member remembers the start number of a node, and refuses lower
- * numbers. But if the node starts several times before it reaches a member, its start number grows past the remembered
- * one.
+ * numbers. But if the node starts several times before it reaches a member, its number grows past the remembered one.
  *
  * The idea: a node saves the boot ids of its starts, and sends them in each handshake. Before a member accepts the
  * node, it saves the boot id of the node's current start. If this boot id is missing in a later handshake, the member
@@ -22,9 +21,9 @@ import { concatBytes, fromHex, putU32, toHex, u32At } from "../runtime/bytes.ts"
 import type { NodeJournal } from "./node_journal.ts";
 
 export interface ProcessLife {
-  /** The start number, at least 1. The node saves it in its journal. */
+  /** The start number, at least 1. It grows each time the node starts, and is saved in the node's journal. */
   readonly life: number;
-  /** 8 random bytes of the process, as 16 hex digits. */
+  /** 8 random bytes, drawn when the process starts, as 16 hex digits. */
   readonly bootId: string;
 }
 
@@ -37,28 +36,28 @@ export interface Introduction extends ProcessLife {
 
 const BOOT_BYTES = 8;
 const LIFE_BYTES = 4 + BOOT_BYTES;
-/** How many starts of another node are remembered, until it connects. */
+/** How many starts of a node are remembered, at most, if other members report them before the node itself connects. */
 const MOST_LIVES = 64;
 
 export class Lives {
-  /** Maps each node to the start that it last reported, and to later starts that other members have reported. */
+  /** Maps each node to the process start that it last reported, and to later ones that other members have reported. */
   readonly #known = new Map<NodeId, readonly ProcessLife[]>();
 
   constructor(readonly journal: Pick<NodeJournal, "get" | "set">) {}
 
-  /** Returns the latest start that the introduced node has forgotten; null if it has forgotten none. */
+  /** Returns the latest start of a node's process that is known here, but not to the node itself; null if none. */
   forgottenBy({ nodeId, bootId, pastBootIds }: Introduction): ProcessLife | null {
     const isForgotten = (one: ProcessLife) => one.bootId !== bootId && !pastBootIds.includes(one.bootId);
     return this.#of(nodeId).findLast(isForgotten) ?? null;
   }
 
-  /** Save the present start of a node. If the disk fails, this node cannot acknowledge writes either. */
+  /** Save the present start of a node that has connected. If the disk fails, the start is remembered only in memory. */
   async onIntroduced({ nodeId, life, bootId }: Introduction): Promise<void> {
     const known = this.#of(nodeId);
     if (known.length !== 1 || known[0]!.bootId !== bootId) await this.#remember(nodeId, [{ life, bootId }]);
   }
 
-  /** Save a start that another member has reported, unless a later one is known. */
+  /** Save the start of a node's process, as reported by another member, unless a later start is known. */
   onHeard(nodeId: NodeId, { life, bootId }: ProcessLife): void {
     const known = this.#of(nodeId);
     const isNews = known.every((one) => one.life < life && one.bootId !== bootId);

@@ -61,7 +61,7 @@ export function readManifest(disk: Disk, directory: string): BackupManifest {
   const { format } = value as { readonly format?: unknown };
   if (typeof format === "number" && format > FORMAT) {
     throw new Error(
-      `${path} has format ${format}, this release reads ${FORMAT}: it was written by a newer one`,
+      `${path} was written by a newer release: it has format ${format}, this release reads ${FORMAT}`,
     );
   }
   try {
@@ -71,7 +71,7 @@ export function readManifest(disk: Disk, directory: string): BackupManifest {
   }
 }
 
-/** The files that are missing, or have another length than in the manifest. Empty if there is no manifest. */
+/** The files of a backup that are missing or have another length than its manifest says. Empty without a manifest. */
 export function missingFrom(disk: Disk, directory: string): Damage[] {
   const path = `${directory}/${MANIFEST}`;
   if (!disk.exists(path)) return [];

@@ -2,9 +2,8 @@
  * The few facts that a node must not forget: its identity, how often it has started, the ring, its promises and votes
  * as a Paxos acceptor, and whether its store is complete.
  *
- * Each fact has a name and a value. When the journal is opened, all facts are read into memory. If a fact was written
- * several times, its last value counts. A new value is used only when it is durable, so no code acts on a value that a
- * crash can take back. The journal sets these facts itself:
+ * Each fact has a name and a value, and the last value counts. A new value is used only when it is durable, so no code
+ * acts on a value that a crash can take back. The journal sets these facts itself:
  *
  * - The identity is 16 random bytes, drawn when there is none. So a node with an empty directory is a new node. If
  *   damage has destroyed the identity, the journal does not open, and its files stay as they are.
@@ -12,8 +11,8 @@
  *   durable before {@link openNodeJournal} returns.
  * - The time when the directory was created shows later whether the directory is a copy ({@link NodeJournal.isCopy}).
  *
- * If the journal was damaged, or the directory is an older copy, any fact may be out of date. Then the journal sets the
- * facts in {@link NodeJournalOptions.doubts}, which tell the node.
+ * If the journal was damaged, or the directory is an older copy, any fact may be out of date. Then the journal stores
+ * the values in {@link NodeJournalOptions.doubts}, which tell the node not to trust its votes and data.
  */
 
 import {
@@ -42,24 +41,24 @@ const BOOTS = "boots";
 const BIRTH = "birth";
 const OWN = new Set([IDENTITY, LIFE, BOOTS, BIRTH]);
 const BOOT_BYTES = 8;
-/** How many boot ids the journal keeps: the one of this start, and those of the latest starts before it. */
+/** How many boot ids the journal keeps, the newest ones. Each start of the node draws a new boot id. */
 const MOST_BOOTS = 200;
-/** The journal is rewritten when it has at least this size, and four times the size of the current facts. */
+/** The journal is rewritten when it has at least this size, and four times the size of its current values. */
 const REWRITE_BYTES = 1024 * 1024;
-/** A rewritten journal contains every fact this many times, so that damage in one place cannot destroy a fact. */
+/** A rewritten journal contains every value this many times, so that damage in one place cannot destroy it. */
 const COPIES = 2;
 
 export interface NodeJournalOptions extends Omit<JournalOptions, "sync"> {
-  /** Facts to set if the journal was damaged or is an older copy. Default none. */
+  /** Values to set if the journal was damaged or is an older copy. Default: none. */
   readonly doubts?: readonly Fact[];
-  /** If one of these facts was destroyed, the journal does not open. Default none. */
+  /** The names of values that must exist. If damage has destroyed one, the journal does not open. Default: none. */
   readonly vital?: readonly string[];
 }
 
-/** A name of at most 255 bytes of UTF-8, and its value, which is shorter than 16 MiB. */
+/** A named value in the journal. The name has at most 255 bytes of UTF-8, and the value less than 16 MiB. */
 export type Fact = readonly [name: string, bytes: Uint8Array];
 
-/** @throws {EngineError} as `openJournal` does, and `corrupt` if damage has destroyed a `vital` fact */
+/** @throws {EngineError} as `openJournal` does, and `corrupt` if damage has destroyed a `vital` value */
 export async function openNodeJournal(options: NodeJournalOptions): Promise<NodeJournal> {
   const { doubts = [], vital = [], directory } = options;
   const facts = new Map<string, Uint8Array>();
@@ -83,7 +82,7 @@ export async function openNodeJournal(options: NodeJournalOptions): Promise<Node
     facts.set(IDENTITY, identity).set(LIFE, encodeCount(life)).set(BOOTS, boots);
     const birth = journal.birthMs === null ? null : encodeUtf8(String(journal.birthMs));
     if (life === 1 && birth !== null) facts.set(BIRTH, birth);
-    // Append all facts again, so that each is in two places, and damage in one place destroys none.
+    // Append all values again. Then each is in two places, and damage in one place cannot destroy it.
     for (const fact of facts) journal.append(FACT_RECORD, encodeFact(fact));
     await journal.sync();
     return new NodeJournal(journal, facts, birth, doubts);
@@ -96,9 +95,9 @@ export async function openNodeJournal(options: NodeJournalOptions): Promise<Node
 export class NodeJournal implements AsyncDisposable {
   /** The node's id: 32 hex digits, the same as long as the directory exists. */
   readonly identity: string;
-  /** Whether this directory was found to be no copy. Every request asks for it. */
+  /** Whether `isCopy` has returned false before. This is cached, because every request calls `isCopy`. */
   #isOriginal = false;
-  /** Facts that are not durable yet, oldest first. On a full disk they wait here for the next fact. */
+  /** Values that were appended to the journal but are not durable yet, the oldest first. */
   #pending: Fact[] = [];
   #rewriting: Promise<void> | null = null;
   #closing: Promise<void> | null = null;
@@ -117,7 +116,7 @@ export class NodeJournal implements AsyncDisposable {
     return decodeCount(this.facts.get(LIFE));
   }
 
-  /** 8 random bytes of this start, as hex. */
+  /** 8 random bytes, drawn when this process started, as hex. */
   get bootId(): string {
     return decodeBoots(this.facts.get(BOOTS))[0]!;
   }
@@ -135,7 +134,7 @@ export class NodeJournal implements AsyncDisposable {
     return this.journal.refusal?.message ?? null;
   }
 
-  /** The durable value of a fact; null if it has none. The caller must not change the array. */
+  /** Returns the durable value with this name; null if there is none. The caller must not change the array. */
   get(name: string): Uint8Array | null {
     return this.facts.get(name) ?? null;
   }
@@ -145,19 +144,19 @@ export class NodeJournal implements AsyncDisposable {
     await this.setAll([[name, bytes]]);
   }
 
-  /** Set several facts in one record: after a crash, all of them are there, or none. */
+  /** Set several values in one record. After a crash, the journal has either all of them or none. */
   async setAll(facts: readonly Fact[]): Promise<void> {
     const own = facts.find(([name]) => OWN.has(name));
-    if (own !== undefined) throw new RangeError(`${own[0]} is the journal's own`);
+    if (own !== undefined) throw new RangeError(`cannot set ${own[0]}: only the journal itself sets it`);
     if (facts.length > 0) await this.#set(facts.map(([name, bytes]) => [name, bytes.slice()]));
   }
 
   /**
-   * Called when another member knows a start that is missing here, because this journal is an older copy. Sets the
-   * `doubts`, and raises the start number above the missing one.
+   * Called when another member knows a start of this node that is missing here, because this journal is an older copy.
+   * Stores the values in `doubts`, and raises the start number above that of the missing start.
    */
   async outlive({ life, bootId }: ProcessLife): Promise<void> {
-    // Include facts that are not durable yet, so that this call does not undo an earlier one.
+    // Include values that are not durable yet, so that this call does not undo an earlier one.
     const newest = new Map([...this.facts, ...this.#pending]);
     const next = Math.max(decodeCount(newest.get(LIFE)), life + 1);
     const [own, ...past] = decodeBoots(newest.get(BOOTS));
@@ -165,7 +164,7 @@ export class NodeJournal implements AsyncDisposable {
     await this.#set([...this.doubts, [LIFE, encodeCount(next)], [BOOTS, boots]]);
   }
 
-  /** Whether the file system reports another time of creation than the journal, because the directory is a copy. */
+  /** Whether this directory is a copy: its creation time differs from the one that was saved in the journal. */
   get isCopy(): boolean {
     if (this.birth === null || this.#isOriginal) return false;
     const known = this.facts.get(BIRTH);
@@ -173,12 +172,12 @@ export class NodeJournal implements AsyncDisposable {
     return !this.#isOriginal;
   }
 
-  /** Declare that this directory is the newest copy, so that it no longer counts as a copy. */
+  /** Record that this moved or restored directory has the node's newest data. From then on, `isCopy` is false. */
   async settle(): Promise<void> {
     if (this.birth !== null) await this.#set([[BIRTH, this.birth]]);
   }
 
-  /** The directory must not exist yet. */
+  /** Copies the journal to a directory, which must not exist yet. */
   async copyTo(directory: string): Promise<void> {
     if (this.#closing) throw new EngineError("closed", "the node's journal is closed");
     await this.journal.copyTo(directory);
@@ -207,7 +206,7 @@ export class NodeJournal implements AsyncDisposable {
     return durable;
   }
 
-  /** All facts that were appended before a durable fact are durable, too. */
+  /** Called when a value is durable. Then all values that were appended before it are durable, too. */
   #onDurable(fact: Fact): void {
     for (const [name, bytes] of this.#pending.splice(0, this.#pending.indexOf(fact) + 1)) {
       this.facts.set(name, bytes);
@@ -233,12 +232,12 @@ export class NodeJournal implements AsyncDisposable {
     return this.#rewriting;
   }
 
-  /** Write all facts to a new segment, and then remove the older segments. */
+  /** Write all values to a new segment, and then remove the older segments. */
   async #rewrite(): Promise<void> {
     try {
       this.journal.seal();
       let segment: number | null = null;
-      // Include facts that are not durable yet. Otherwise their old values would be appended after the new ones.
+      // Include values that are not durable yet. Otherwise the old values would be appended after them.
       const facts = [...new Map([...this.facts, ...this.#pending])];
       for (const fact of Array.from({ length: COPIES }, () => facts).flat()) {
         this.#append([fact]);
@@ -248,7 +247,7 @@ export class NodeJournal implements AsyncDisposable {
       await this.journal.sync();
       await this.journal.removeBefore(segment);
     } catch {
-      // No fact is lost, because the old segments are still there. `refusing` tells why.
+      // No value is lost, because the old segments are still there. The property `refusing` says what is wrong.
     }
   }
 

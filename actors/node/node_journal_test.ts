@@ -12,7 +12,7 @@ function open(world: SimulatedWorld): Promise<NodeJournal> {
   return world.settle(openNodeJournal(world.place()));
 }
 
-Deno.test("node journal: after crashes, it still has the node's id and all entries, and the start number is higher", async () => {
+Deno.test("node journal: after crashes, it still has the node's id and all entries, and has counted each start", async () => {
   const world = simulatedWorld(1);
   const first = await open(world);
   assertEquals(first.identity.length, 32);
@@ -30,7 +30,7 @@ Deno.test("node journal: after crashes, it still has the node's id and all entri
   assertNotEquals(other.identity, first.identity);
 });
 
-Deno.test("node journal: no start number is used twice, even if a crash interrupts the process at any write to the disk", async () => {
+Deno.test("node journal: no two starts get the same number, even if a crash interrupts the process at any write to the disk", async () => {
   for (let at = 1; at < 60; at++) {
     const world = simulatedWorld(at);
     const seen: number[] = [];
@@ -70,7 +70,7 @@ function openWith(world: SimulatedWorld, options: Partial<NodeJournalOptions>): 
   return world.settle(openNodeJournal({ ...world.place(), ...options }));
 }
 
-Deno.test("FAULTS 41: after damage in one place, the journal still has the node's id, and marks its data as doubtful", async () => {
+Deno.test("FAULTS 41: after damage in one place, the journal still has the node's id, and records that entries may be lost", async () => {
   const whole = await twoLives();
   const bytes = whole.disk.snapshot().get(FIRST)!;
   const { identity } = await open(whole);
@@ -109,7 +109,7 @@ Deno.test("FAULTS 41: a journal that has lost the node's id or a vital entry doe
   }
 });
 
-Deno.test("node journal: outlive() raises the start number above that of a forgotten start, and marks data as doubtful", async () => {
+Deno.test("node journal: if the journal has lost a start of the node, outlive() raises the number of starts, and records the loss", async () => {
   const world = simulatedWorld(1);
   const node = await openWith(world, { doubts: [["in-doubt", BYTES]] });
   const { bootId } = node;
@@ -216,7 +216,7 @@ Deno.test("node journal: it refuses reserved names, a second process, and writes
   const world = simulatedWorld(1);
   const node = await open(world);
   await assertRejects(() => node.set("identity", BYTES), RangeError);
-  await assertRejects(() => open(world), EngineError, "another process holds it");
+  await assertRejects(() => open(world), EngineError, "another process has locked this file");
   await world.settle(node.close());
   const error = await assertRejects(() => node.set("ring", BYTES), EngineError);
   assertEquals(error.code, "closed");

@@ -2,33 +2,31 @@
  * Reserves disk space for the time when the disk is full.
  *
  * A node has to write even when its disk is full: it repairs its log after a crash, saves its votes, and copies live
- * data before it removes dead data. So it keeps a file of zeros beside its data, and makes this file shorter when it
- * has to write and the disk is full. (CockroachDB has such a file too, and calls it ballast.) Client writes do not get
- * this space: if the rest of the disk is full, they are refused with the code `full`.
+ * data before it removes dead data. So it keeps a file of zeros (the reserve file) beside its data, and shortens this
+ * file when it has to write and the disk is full. Client writes do not get this space: they fail with the code `full`.
  *
  * If the node made the whole file at once when it starts, a node with little free space would refuse all client writes.
- * So it makes a new file slowly in the background, and removes it if any write finds no space before the file is
- * complete. After the node has used a part of a complete file, it makes the file longer again as soon as the disk has
- * free space.
+ * So it makes the file slowly in the background, and removes it if any write finds no space before it is complete.
+ * After the node has used a part of a complete file, it makes the file longer again as soon as the disk has free space.
  */
 
 import { type Disk, DiskError, type DiskFile, type Environment, type Timer } from "../runtime/environment.ts";
 import { namesIn, sizeOf } from "./files.ts";
 
-/** The file is written in pieces of this size, with a pause between them for other writes. */
+/** The file that reserves space is written in pieces of this size, with a pause between them for other writes. */
 const SLICE = new Uint8Array(1 << 20);
 const SLICE_MS = 20;
 const BLOCK_BYTES = 4096;
-/** The pause before the next attempt on a full disk. It doubles each time, up to the limit below. */
+/** The pause before the next attempt to reserve space on a full disk. It doubles each time, up to `AGAIN_MAX_MS`. */
 const AGAIN_MIN_MS = 10_000;
 const AGAIN_MAX_MS = 600_000;
 const NAME = "reserve";
 
 export class Reserve {
   readonly #path: string;
-  /** How many bytes are reserved now. Null until this process has looked for the file of an earlier one. */
+  /** How many bytes are reserved now. Null until this process has looked for the reserve file of an earlier one. */
   #keptBytes: number | null = null;
-  /** How many bytes of a new file were written so far; 0 if no file is being made. */
+  /** How many bytes of a new reserve file were written so far; 0 if no such file is being made. */
   #madeBytes = 0;
   #timer: Timer | null = null;
   #againMs = AGAIN_MIN_MS;
@@ -64,7 +62,7 @@ export class Reserve {
     this.#discardMade();
   }
 
-  /** Called when a write found no space. Returns whether to try again. Reserved space is used if `isEntitled`. */
+  /** Called when a write found no space. Returns whether to try it again. `isEntitled`: it may use reserved space. */
   onFull(sizeBytes: number, isEntitled: boolean): boolean {
     if (this.#discardMade()) return true;
     const before = this.keptBytes;
@@ -78,7 +76,7 @@ export class Reserve {
     return this.keptBytes < before;
   }
 
-  /** The size of the file that an earlier process has left. An incomplete one is removed. */
+  /** Returns the size of the reserve file of an earlier process; 0 if there is none. Removes an incomplete new one. */
   #found(): number {
     const { disk } = this.environment;
     try {
@@ -108,7 +106,7 @@ export class Reserve {
     }
   }
 
-  /** Write the next piece of a new file. When the file is complete, it gets its final name. */
+  /** Write the next piece of a new reserve file. When the file is complete, it gets its final name. */
   #make(): void {
     const temporary = `${this.#path}.tmp`;
     const wanted = Math.min(this.fullBytes, this.#madeBytes + SLICE.length);
@@ -125,7 +123,7 @@ export class Reserve {
     void this.#makeDurable();
   }
 
-  /** Remove a new file that is not complete. Returns false if there is none. */
+  /** Remove a new reserve file that is not complete. Returns false if there is none. */
   #discardMade(): boolean {
     if (this.#madeBytes === 0) return false;
     this.#madeBytes = 0;
@@ -163,7 +161,7 @@ export class Reserve {
     }
   }
 
-  /** Make the file durable, so that it keeps its space after a power cut. */
+  /** Make the reserve file durable, so that it keeps its space after a power cut. */
   async #makeDurable(): Promise<void> {
     const { disk } = this.environment;
     try {
@@ -180,9 +178,9 @@ export class Reserve {
 const LOG = /\.log(\.tmp)?$/;
 
 /**
- * Returns a disk that frees reserved space for a write that finds none. `isForLogs`: whether writes to logs may use
- * this space, too. Once a store is open, they may not, because its log then contains client writes. All other files
- * may, because the store writes them to free more space.
+ * Returns a disk that frees reserved space when a write finds the disk full. Writes to logs may use this space only
+ * while `isForLogs` returns true, which is before the store accepts client writes. Other files may always use it,
+ * because the store writes them to free more space.
  */
 export function reserveDisk(disk: Disk, reserve: Reserve, isForLogs: () => boolean = () => true): Disk {
   /** Makes a change that needs at most `sizeBytes`. If the disk is full, frees space and tries again. */

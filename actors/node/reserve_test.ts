@@ -79,7 +79,7 @@ Deno.test("reserve: if the disk has too little space, nothing is reserved, and a
   assertEquals([reserve.keptBytes, disk.usedBytes], [3 * MIB, 3 * MIB]);
 });
 
-Deno.test("reserve: while the reserve is incomplete, any write that needs space may take it", async () => {
+Deno.test("reserve: until all the space is reserved, any write may use the part that is already reserved", async () => {
   const { simulation, environment, disk, room } = machine();
   room(4 * MIB);
   const reserve = new Reserve(environment, "data", 4 * MIB);

@@ -1,7 +1,4 @@
-/**
- * Opens the two stores in a node's data directory: one for the node's own data, and one for hints, which are writes
- * that the node keeps for other members.
- */
+/** Opens the two stores of a node: one for its own data, and one for hints, the writes that it keeps for others. */
 
 import { encodeUtf8, equalBytes, fromHex } from "../runtime/bytes.ts";
 import type { Environment } from "../runtime/environment.ts";
@@ -17,7 +14,7 @@ import { judgeStore, mayHaveLost, savedTrust, trustFacts } from "./trust.ts";
 /** The journal saves the ids of the two stores under these names, to show whether a store was replaced. */
 const STORE = "store";
 const HINTS = "hints";
-/** Saved instead of an id if the store loses its data when the process ends. */
+/** Saved instead of a store's id if the store loses its data when the process ends. */
 const VOLATILE = encodeUtf8("volatile");
 
 const MIB = 1024 * 1024;
@@ -32,7 +29,6 @@ export const NODE_MEMORY_CORE = {
   mayHaveLost,
 };
 
-/** The type of {@link NODE_MEMORY_CORE}. */
 export type NodeMemoryCore = typeof NODE_MEMORY_CORE;
 
 export interface StoreParts {
@@ -44,10 +40,10 @@ export interface StoreParts {
 }
 
 /**
- * `lossy`: acknowledged writes may be missing. `isSerious`: not only the last ones before a crash. `suspects`: the
- * partitions whose copies may be outdated.
+ * Opens the store with the node's own data. `lossy`: acknowledged writes may be missing. `isSerious`: any acknowledged
+ * write may be missing, not only the last ones before a crash. `suspects`: the partitions whose copies may be outdated.
  *
- * @throws {Error} when the directory has data of another engine, or of an unknown node
+ * @throws {Error} when the directory has data of another engine, or does not say to which node its data belongs
  */
 export async function openStore(
   parts: StoreParts,
@@ -59,7 +55,7 @@ export async function openStore(
     if (journal.get(STORE) === null && partitions.length > 0) {
       const [data, own] = [storeDirectory(path, name), journalDirectory(path)];
       throw new Error(
-        `${data} holds data, but ${own} does not say to which node it belongs: restore that directory from a backup, ` +
+        `${data} holds data, but ${own} does not say to which node it belongs: restore ${own} from a backup, ` +
           "or move both away to start an empty node",
       );
     }
@@ -68,9 +64,9 @@ export async function openStore(
     const hadOutdated = saved.outdated === "all" || saved.outdated.length > 0;
     const store = { damage: engine.damageAtOpen, partitions, ...known };
     const { missing, outdated } = judgeStore(saved, store, core);
-    // Save `missing` even if the journal already has this value, because an earlier write that clears it may still be
-    // under way. Save it in one record with the id of a new store. Otherwise a crash could save only the id, and the
-    // node would take an empty store for a complete one.
+    // Save `missing` even if the journal already has this value, because an earlier write to the journal may be about
+    // to clear it. Save it together with the id of a new store. If only the id were saved before a crash, the node
+    // would take an empty store for a complete one.
     await journal.setAll([
       ...trustFacts({
         ...missing !== "nothing" && { missing },
@@ -85,7 +81,7 @@ export async function openStore(
 }
 
 /**
- * `lossy`: hints may be missing. Then the owners get the lost writes by anti-entropy.
+ * Opens the store with hints. `lossy`: hints may be missing.
  *
  * @throws {Error} when the directory has hints of another engine
  */
@@ -102,14 +98,14 @@ export function openHintStore(
   });
 }
 
-/** Open an engine. `note` checks it, and saves facts about it in the journal. */
+/** Open a storage engine. `note` checks its data, and saves in the journal what it finds. */
 async function openIn<T>(
   { settings: { engine: name, sync, persist }, env, reserve, budget }: StoreParts,
   path: string,
   open: typeof openEngine,
   note: (engine: Engine) => Promise<T>,
 ): Promise<T & { readonly engine: Engine }> {
-  let isServing = false; // once it is true, clients' writes go to the log
+  let isServing = false; // if true, clients' writes arrive, which must not use the reserved disk space
   const disk = reserveDisk(env.disk, reserve, () => !isServing);
   const environment = { ...env, disk };
   await refuseOtherStores(path, name, environment);
@@ -130,7 +126,7 @@ async function openIn<T>(
   }
 }
 
-/** Compare a store's id with the one in the journal. If they differ, `facts` contains the new id. */
+/** Compare a store's id with the one in the journal. If they differ, `facts` has the new id for the journal. */
 function compareId(
   journal: NodeJournal,
   name: string,
@@ -142,7 +138,7 @@ function compareId(
   return { hadStore: known !== null, isTheSame, facts: isTheSame ? [] : [[name, id]] };
 }
 
-/** Throw if the directory has data of another engine. Otherwise the node would start without it. */
+/** Throw if the directory has data of another engine. Otherwise the node would start without this data. */
 async function refuseOtherStores(path: string, engine: EngineName, environment: Environment): Promise<void> {
   for (const other of ENGINES) {
     const directory = storeDirectory(path, other);

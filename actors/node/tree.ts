@@ -1,9 +1,9 @@
 /**
  * The supervision tree of a node: its actors, in the order in which they start. They stop in reverse order.
  *
- * If an actor crashes, it alone is restarted. It takes its state from the disk and from the actors above it. Only the
- * gossiper keeps its state in memory, because its heartbeat counter must never decrease. After too many restarts, the
- * process ends.
+ * If an actor crashes, only this actor is restarted. It gets its state from the disk and from the actors that start
+ * before it. Only the gossiper keeps its state in memory, because its heartbeat counter must never decrease. After too
+ * many restarts, the process ends.
  */
 
 import type { AnyActorSpec, SupervisorSpec } from "../runtime/mod.ts";
@@ -25,7 +25,7 @@ import type { ReplicaStoreOptions } from "../replica_store/options.ts";
 import { replicaStore } from "../replica_store/replica_store.ts";
 import { ringManager, type RingManagerOptions } from "../ring_manager/ring_manager.ts";
 
-/** The process ends after more than this many restarts within this time. */
+/** The process ends after more than this many restarts of actors within this time. */
 export const INTENSITY = { restarts: 10, withinMs: 30_000 } as const;
 
 export interface NodeParts {
@@ -64,7 +64,7 @@ export function nodeTree(parts: NodeParts): SupervisorSpec {
       antiEntropy(parts.antiEntropy), // compares replicas and repairs differences
       handoff(parts.handoff), // delivers hints when their members are back
       mover(parts.mover), // drives membership changes until they are complete
-      collector(parts.collector), // removes tombstones when no older copy of the value is left
+      collector(parts.collector), // removes tombstones when no node has a copy of the deleted value any more
       access(parts.access), // the users of the cluster and their rights
       coordinator(parts.coordinator), // handles client requests
       keyLister(parts.keyLister), // lists the keys of the whole cluster

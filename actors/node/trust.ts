@@ -1,16 +1,15 @@
 /**
- * Decides how far a node may rely on its data directory. The node's journal keeps the answer.
+ * Decides how far a node may rely on its data directory. The node's journal saves these decisions.
  *
- * A directory may be damaged, moved, restored from a backup, or an older copy of itself. A power failure may have
- * destroyed the last writes. So the node may have forgotten four things. Each has a consequence, until the node knows
- * more:
+ * A directory may be damaged, moved, restored from a backup, or replaced by an older copy. So the node may have
+ * forgotten four things. For each of them, there is a rule that prevents harm:
  *
  * - votes on the ring: the node does not vote, until an operator lets all members vote again;
  * - acknowledged writes: its answers do not count for reads, until it has fetched the writes from the other owners;
  * - deletes whose tombstones were collected: its copies may still contain the deleted data. So the node sends nothing
  *   from a copy until the copy was compared with the other copies or fetched again;
  * - rounds of tombstone collection: the node could accept data that was deleted. So it accepts no data, until the other
- *   members have reported their rounds.
+ *   members have reported the numbers of their rounds.
  *
  * Only the other members know whether a directory is an older copy (`lives.ts`): see {@link Trust.isConfirmed}.
  */
@@ -28,7 +27,7 @@ import type { Fact, NodeJournal } from "./node_journal.ts";
 export interface SavedTrust {
   /** Whether the node remembers every vote that it has given. */
   readonly mayVote: boolean;
-  /** Which acknowledged writes may be missing. `last`: only the last ones, which a crash can cut off. */
+  /** Which acknowledged writes may be missing. `last`: only the last ones before a crash. */
   readonly missing: "nothing" | "last" | "any";
   /** Whether the saved round numbers of tombstone collection are certainly up to date. */
   readonly knowsCollected: boolean;
@@ -83,12 +82,12 @@ export function trustFacts({ mayVote, missing, knowsCollected, outdated }: Parti
   return facts;
 }
 
-/** A backup may be out of date. The facts also say whether the node's data was complete when it was made. */
+/** Returns the journal values for a backup: that it may be outdated, and whether the node's data was complete. */
 export function backupFacts(journal: Pick<NodeJournal, "get">): Fact[] {
   return [[WAS_WHOLE, savedTrust(journal).missing === "nothing" ? YES : NO], ...trustFacts(NO_TRUST)];
 }
 
-/** A backup that begins a new cluster is not out of date: no other member knows more. */
+/** Returns the journal values for a backup that starts a new cluster. Its data is current: no member has newer data. */
 export function newClusterFacts(journal: Pick<NodeJournal, "get">, clusterId: string): Fact[] {
   const isWhole = isSet(journal, WAS_WHOLE);
   return [
@@ -97,7 +96,7 @@ export function newClusterFacts(journal: Pick<NodeJournal, "get">, clusterId: st
   ];
 }
 
-/** The saved rounds of tombstone collection. `trust` tells how far the node can rely on them. */
+/** Returns the saved round numbers of tombstone collection. `trust` tells how far the node can rely on them. */
 export function savedRounds(
   journal: Pick<NodeJournal, "get">,
   { clusterId, members }: Ring,
@@ -143,7 +142,7 @@ export function judgeStore(
   core: { readonly mayHaveLost: typeof mayHaveLost } = { mayHaveLost },
 ): { readonly missing: SavedTrust["missing"]; readonly outdated: readonly number[] } {
   // An incomplete record at the end of the log counts as damage too. It may be the rest of a write that was never
-  // acknowledged, or damage to the last acknowledged write, so the node asks the other owners.
+  // acknowledged, or damage to the last acknowledged write, so the node asks the other owners for it.
   const isDamaged = damage.some(({ kind }) => kind !== "rebuilt");
   const wasNotWhole = saved.missing !== "nothing";
   const isLossy = core.mayHaveLost({ isDamaged, wasNotWhole, hadStore, isTheSame });
@@ -155,14 +154,14 @@ export function judgeStore(
   };
 }
 
-/** The trust of a running node, which also depends on what other members report. */
+/** Decides how far a running node may rely on its data directory. This also depends on the reports of other members. */
 export class Trust {
   readonly #wasAlone: boolean;
-  /** The members that know no newer copy of the directory. */
+  /** The members that have accepted this process: they know no start of the node that its journal lacks. */
   readonly #confirmedBy = new Set<NodeId>();
-  /** The forgotten starts of this node that the journal is saving now. */
+  /** The earlier starts of this node that its journal lacked, and is saving now. Each start has a random id. */
   readonly #learning = new Set<string>();
-  /** Whether another member knows a start that the journal lacked. */
+  /** Whether another member knows a start of this node that was missing in the journal. */
   #isOlderCopy = false;
 
   constructor(readonly journal: NodeJournal, readonly ring: () => Ring, readonly log: Log) {
@@ -174,7 +173,7 @@ export class Trust {
     return !this.#isOlderCopy && !this.journal.isCopy && savedTrust(this.journal).mayVote;
   }
 
-  /** Whether one other member knows no newer copy of the directory, or all of them if it was moved or restored. */
+  /** Whether this directory is confirmed as up to date: by one member, or by all if it was moved or restored. */
   get isConfirmed(): boolean {
     if (!this.journal.isCopy) return this.#wasAlone || this.#confirmedBy.size > 0;
     const { identity } = this.journal;
@@ -190,20 +189,20 @@ export class Trust {
     this.#settle();
   }
 
-  /** Whether the journal has this start, or is saving it, and this node's start number is higher. */
+  /** Whether this node's journal lists this earlier start of the node, or is saving it now. */
   knows({ life, bootId }: ProcessLife): boolean {
     if (this.#learning.has(bootId)) return true;
     return this.journal.pastBootIds.includes(bootId) && this.journal.life > life;
   }
 
-  /** Called when a member knows a start of this node that is not in the journal. */
+  /** Called when a member knows a start of this node that the journal lacks, so this directory is an older copy. */
   async onForgotten(start: ProcessLife): Promise<void> {
     this.#isOlderCopy = true;
     this.#learning.add(start.bootId);
     await this.journal.outlive(start).finally(() => this.#learning.delete(start.bootId));
   }
 
-  /** Let the node vote again. This is safe only if no living node knows a vote that this node may have forgotten. */
+  /** Lets the node vote again. `actors/operator/restore_votes.ts` explains when this is safe. */
   async restoreVote(): Promise<void> {
     await this.save({ mayVote: true });
     this.#isOlderCopy = false;
@@ -213,10 +212,10 @@ export class Trust {
     return this.journal.setAll(trustFacts(change));
   }
 
-  /** If the directory was moved and is confirmed now, it no longer counts as a copy. */
+  /** If all members have confirmed that a moved or restored directory is up to date, saves this in the journal. */
   #settle(): void {
     if (!this.journal.isCopy || !this.isConfirmed) return;
-    // If this fails, a later attempt may succeed.
+    // If this fails, the node tries again when the next member accepts it.
     this.journal.settle().catch((error) => {
       this.log.warn("cannot mark a moved directory as current", { error });
     });

@@ -13,7 +13,7 @@ function read(...changes: Partial<SavedTrust>[]): SavedTrust {
   return savedTrust({ get: (name) => facts.get(name) ?? null });
 }
 
-Deno.test("trust: when one field changes, the journal keeps the saved values of the others", () => {
+Deno.test("trust: when one field is saved, the other fields keep their saved values", () => {
   assertEquals(read(), ALL_WELL);
   assertEquals(read(NO_TRUST), NO_TRUST);
   assertEquals(read(NO_TRUST, ALL_WELL), ALL_WELL);
@@ -44,7 +44,7 @@ Deno.test("trust: if a store is damaged or was replaced, its data counts as inco
   assertEquals(judge({}, { outdated: "all" }), ["nothing", [1, 2, 3]]);
 });
 
-Deno.test("trust: if a member reports a start that the journal has lost, this node may no longer vote", async () => {
+Deno.test("trust: if a member reports a start of this node that the journal has lost, this node may no longer vote", async () => {
   const world = simulatedWorld(1);
   const options = world.place();
   const journal = await world.settle(openNodeJournal(options));

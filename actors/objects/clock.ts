@@ -3,35 +3,26 @@
  *
  * A dot (actor, n) names one write: the n-th version that the actor created. A version vector is a set of dots, stored
  * as one number per actor: the entry (actor, n) stands for the dots 1 to n of that actor. So the union of two sets has
- * the larger number for each actor. Set `a` contains set `b` if for each actor the number in `a` is at least as large
- * as the number in `b`. (Parker et al. 1983, "Detection of Mutual Inconsistency in Distributed Systems"; Dynamo,
- * section 4.4.) `object.ts` explains why these numbers alone are not enough, and how a separate dot for each value
- * solves that.
+ * the larger number for each actor (Parker et al. 1983, "Detection of Mutual Inconsistency in Distributed Systems";
+ * Dynamo, section 4.4). `object.ts` explains why these numbers alone are not enough.
  *
- * The code calls a version vector a clock. It is a sorted array, because nearly all clocks have one to five entries.
- * Clocks are never changed: an operation returns a new clock. If the result equals one of the operands, the operation
- * returns that operand itself. So comparing clocks with `===` is a cheap first test.
- *
- * @module
+ * The code calls a version vector a clock. It is a sorted array, because nearly all clocks have one to five entries. An
+ * operation returns one of its operands if the result equals it, so `===` shows that nothing has changed.
  */
 
 import type { ActorId } from "./ids.ts";
 
-/** The name of one version of a key. */
+/** The unique name of one write of a key: it was the n-th version that this actor created. */
 export interface Dot {
-  /** The actor that created the version. */
   readonly actor: ActorId;
   /** The number of the version among all versions that the actor has created, over all keys: 1 to 2^53-1. */
   readonly counter: number;
 }
 
-/**
- * A version vector. It has one entry for each actor: the last known dot of that actor. The entries are sorted by actor
- * id.
- */
+/** A version vector, sorted by actor id. Each entry stands for a write of an actor and for all its earlier writes. */
 export type Clock = readonly Dot[];
 
-/** The clock that covers no dots. */
+/** The version vector that includes no writes. */
 export const EMPTY_CLOCK: Clock = [];
 
 /** Orders dots by actor id, then by counter. The result is negative, zero or positive, as `sort` expects. */
@@ -40,15 +31,12 @@ export function compareDots(a: Dot, b: Dot): number {
   return a.counter - b.counter;
 }
 
-/** Whether `n` is a valid counter for a dot. */
+/** Whether `n` can be the counter of a dot: a whole number from 1 to 2^53-1. */
 export function isCounter(n: number): boolean {
   return Number.isSafeInteger(n) && n >= 1;
 }
 
-/**
- * Returns the index of the actor's entry in the clock. If the actor has no entry, returns the index at which to insert
- * one.
- */
+/** The index of the actor's entry in the clock, or the index at which to insert one. */
 function indexOf(clock: Clock, actor: ActorId): number {
   let low = 0;
   let high = clock.length;
@@ -60,24 +48,20 @@ function indexOf(clock: Clock, actor: ActorId): number {
   return low;
 }
 
-/** The highest counter of `actor` that the clock covers; 0 if the clock has no entry for `actor`. */
+/** The counter of the actor's last write that the clock includes; 0 if the clock includes none of its writes. */
 export function counterOf(clock: Clock, actor: ActorId): number {
   const entry = clock[indexOf(clock, actor)];
   return entry !== undefined && entry.actor === actor ? entry.counter : 0;
 }
 
-/** Whether the clock covers the dot: the counter in the clock's entry for the dot's actor is the same or higher. */
+/** Whether the clock includes the write `dot`: its entry for the same actor has this counter or a higher one. */
 export function covers(clock: Clock, dot: Dot): boolean {
   return dot.counter <= counterOf(clock, dot.actor);
 }
 
-/**
- * Returns a clock that covers everything that `clock` covers, and also `dot` and every earlier dot of the same actor.
- *
- * @throws {RangeError} when the counter is not 1 to 2^53-1.
- */
+/** Adds a write and all earlier writes of its actor. @throws {RangeError} when the counter is not 1 to 2^53-1 */
 export function withDot(clock: Clock, dot: Dot): Clock {
-  if (!isCounter(dot.counter)) throw new RangeError(`counter ${dot.counter} is not 1 to 2^53-1`);
+  if (!isCounter(dot.counter)) throw new RangeError(`a counter must be 1 to 2^53-1, not ${dot.counter}`);
   if (clock.length === 0) return [dot];
   const at = indexOf(clock, dot.actor);
   const present = clock[at]?.actor === dot.actor;
@@ -85,26 +69,7 @@ export function withDot(clock: Clock, dot: Dot): Clock {
   return [...clock.slice(0, at), dot, ...clock.slice(present ? at + 1 : at)];
 }
 
-/**
- * Makes a clock from dots in any order. If an actor has several dots, the clock gets the one with the largest counter.
- */
-export function clockOf(...dots: readonly Dot[]): Clock {
-  return dots.reduce(withDot, EMPTY_CLOCK);
-}
-
-/**
- * Merges two clocks. The result covers exactly the dots that `a` or `b` covers.
- *
- * @example
- * ```ts
- * import { clockOf, join } from "./clock.ts";
- * import { assertEquals } from "@std/assert";
- *
- * const a = clockOf({ actor: "a", counter: 3 }, { actor: "b", counter: 1 });
- * const b = clockOf({ actor: "b", counter: 2 });
- * assertEquals(join(a, b), [{ actor: "a", counter: 3 }, { actor: "b", counter: 2 }]);
- * ```
- */
+/** Merges two clocks. The result includes exactly the writes that `a` or `b` includes. */
 export function join(a: Clock, b: Clock): Clock {
   if (descends(a, b)) return a;
   if (descends(b, a)) return b;
@@ -131,7 +96,7 @@ export function join(a: Clock, b: Clock): Clock {
   return joined;
 }
 
-/** Whether `a` covers all dots that `b` covers. Also true if the clocks are equal. */
+/** Whether `a` includes all writes that `b` includes. Also true if the clocks are equal. */
 export function descends(a: Clock, b: Clock): boolean {
   if (a === b) return true;
   if (a.length < b.length) return false;

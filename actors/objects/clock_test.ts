@@ -2,7 +2,6 @@ import fc from "fast-check";
 import { assert, assertEquals, assertStrictEquals, assertThrows } from "../runtime/testing/assert.ts";
 import {
   type Clock,
-  clockOf,
   compareDots,
   counterOf,
   covers,
@@ -12,6 +11,7 @@ import {
   join,
   withDot,
 } from "./clock.ts";
+import { clockOf } from "./testing/objects.ts";
 
 const ACTORS = ["0a", "0b", "1c", "2d"];
 const dot = fc.record({ actor: fc.constantFrom(...ACTORS), counter: fc.integer({ min: 1, max: 4 }) });
@@ -26,7 +26,7 @@ function twin(clock: Clock): Set<string> {
 
 const name = (dot: Dot) => `${dot.actor}:${dot.counter}`;
 
-Deno.test("clock: each operation gives the same result as a set operation on all dots", () => {
+Deno.test("version vector: each operation gives the same result as a set operation on all versions (dots) that the clocks contain", () => {
   fc.assert(
     fc.property(clock, clock, dot, (a, b, d) => {
       const [x, y] = [twin(a), twin(b)];
@@ -43,7 +43,7 @@ Deno.test("clock: each operation gives the same result as a set operation on all
   );
 });
 
-Deno.test("clock: results are sorted without duplicates, and if nothing changes, the same array is returned", () => {
+Deno.test("version vector: results are sorted without duplicates, and if nothing changes, the same array is returned", () => {
   fc.assert(
     fc.property(clock, clock, dot, (a, b, d) => {
       for (const result of [a, join(a, b), withDot(a, d)]) {
@@ -56,7 +56,7 @@ Deno.test("clock: results are sorted without duplicates, and if nothing changes,
   );
 });
 
-Deno.test("clock: join is commutative, associative and idempotent", () => {
+Deno.test("version vector: join is commutative, associative and idempotent", () => {
   fc.assert(fc.property(clock, clock, clock, (a, b, c) => {
     assertEquals(join(a, b), join(b, a));
     assertEquals(join(join(a, b), c), join(a, join(b, c)));
@@ -65,12 +65,12 @@ Deno.test("clock: join is commutative, associative and idempotent", () => {
   }));
 });
 
-Deno.test("clock: compareDots() orders dots by actor, then by counter", () => {
+Deno.test("version vector: compareDots() orders versions (dots) by actor, then by counter", () => {
   const dots = [{ actor: "b", counter: 1 }, { actor: "a", counter: 10 }, { actor: "a", counter: 9 }];
   assertEquals(dots.toSorted(compareDots).map(name), ["a:9", "a:10", "b:1"]);
 });
 
-Deno.test("clock: a counter is a whole number from 1 to 2^53-1", () => {
+Deno.test("version vector: a counter is a whole number from 1 to 2^53-1", () => {
   for (const counter of [0, -1, 1.5, NaN, Infinity, 2 ** 53]) {
     assertThrows(() => withDot(EMPTY_CLOCK, { actor: "a", counter }), RangeError);
   }

@@ -1,17 +1,15 @@
 /**
- * Encodes objects as bytes. The disk, the wire and the hash tree use the same bytes. `storage/FORMAT.md`,
- * "Object", describes the layout.
+ * Encodes objects as bytes. The disk, the wire and the hash tree use the same bytes. `storage/FORMAT.md`, "Object",
+ * describes the layout.
  *
  * The encoding is canonical: two objects are equal exactly when their bytes are equal. So replicas can be compared
  * without decoding them. For this reason, and because the bytes may come from a damaged disk or a faulty peer,
- * {@link decodeObject} accepts only what {@link encodeObject} writes, or wrote in version 1. But it does not check the
+ * {@link decodeObject} accepts only what {@link encodeObject} writes, or wrote in version 1. It does not check the
  * values themselves. `verifyValues` does that, with the CRC-32C that is stored beside each value.
  *
- * Every request runs this code, so it avoids slow calls. An id has 16 bytes here and is a hex string in memory.
- * Creating a view of the 16 bytes takes 40 ns, and converting them with `toHex` takes 45 ns. So `layout.ts` caches the
- * hex strings of recent actor ids. Small encodings share a buffer (`runtime/slab.ts`).
- *
- * @module
+ * Every request runs this code, so it avoids slow calls. Creating a view of the 16 bytes of an id takes 40 ns, and
+ * converting them to a hex string takes 45 ns. So `layout.ts` caches the strings of recent actor ids. Small encodings
+ * share a buffer (`runtime/slab.ts`).
  */
 
 import { ByteReader } from "../runtime/byte_reader.ts";
@@ -26,12 +24,14 @@ import {
   CLOCK_ENTRY_BYTES,
   EXPIRES,
   ID_BYTES,
+  putActor,
   putId,
   SIBLING_BYTES,
   SIBLING_FLAGS,
   TALLIED,
   TOMBSTONE,
   TYPED,
+  VERSION,
 } from "./layout.ts";
 import { type Clock, compareDots, type Dot, isCounter } from "./clock.ts";
 import { ENTRY_BYTES, faultOf, NONE, withWrites } from "./replaced.ts";
@@ -39,50 +39,25 @@ import { isContentType, type Sibling, sizeBytes, type StoredObject } from "./obj
 import type { ActorId, EncodedObject } from "./ids.ts";
 import { isTally } from "./tally_codec.ts";
 
-const VERSION = 2;
-/**
- * The older version of the encoding. Its entries in the list of replaced requests have 24 bytes: the time (8) and the
- * whole request id.
- */
+/** The older version of the encoding. Its entries for replaced requests are longer. */
 const LONG_VERSION = 1;
 const LONG_ENTRY_BYTES = 8 + ID_BYTES;
-const slab = new Slab(16 * 1024, 1024);
+const slab = new Slab(64 * 1024, 4 * 1024);
 
 /** Thrown when bytes are not the encoding of an object. */
 export class ObjectFormatError extends Error {
-  /** The name of the class, for logs. */
   override readonly name = "ObjectFormatError";
 }
 
-// --- encoding ---------------------------------------------------------------------------------------------
-
-/**
- * Encodes an object. Small encodings share one buffer, which stays in memory as long as any of them is in use. So a
- * caller that keeps the bytes for a long time must copy them.
- *
- * @example
- * ```ts
- * import { decodeObject, encodeObject } from "./codec.ts";
- * import { mint } from "./object.ts";
- * import { assert, assertEquals } from "../runtime/testing/assert.ts";
- *
- * const requestId = "0f".repeat(16);
- * const dot = { actor: "a0".repeat(16), counter: 1 };
- * const outcome = mint(null, { context: [], value: null, crc32c: 0, requestId, wallMs: 1, dot });
- * assert(outcome.ok);
- * const bytes = encodeObject(outcome.object);
- * assertEquals(bytes.length, 76);
- * assertEquals(decodeObject(bytes), outcome.object);
- * ```
- */
+/** Encodes an object. Small encodings share a buffer, so copy the bytes if they are kept for a long time. */
 export function encodeObject(object: StoredObject): EncodedObject {
   const { clock, siblings, replaced } = object;
-  if (clock.length > 0xffff) throw new RangeError(`an object with ${clock.length} clock entries`);
+  if (clock.length > 0xffff) throw new RangeError(`too many clock entries: ${clock.length}`);
   const bytes = slab.take(sizeBytes(object));
   bytes[0] = VERSION;
   let at = putU16(bytes, 1, clock.length);
   for (const { actor, counter } of clock) {
-    at = putId(bytes, at, actor);
+    at = putActor(bytes, at, actor);
     at = putU64(bytes, at, counter);
   }
   at = putU16(bytes, at, replaced.length / ENTRY_BYTES);
@@ -121,7 +96,7 @@ function flagsOf({ tombstone, also, expiresMs, contentType, ageMs, tally }: Sibl
     (ageMs === undefined ? 0 : AGED) | (tally === undefined ? 0 : TALLIED);
 }
 
-/** Writes the fields that only some siblings have. */
+/** Writes the optional fields of a sibling. */
 function putOptions(bytes: Uint8Array, start: number, sibling: Sibling, clock: Clock): number {
   const { also, expiresMs, contentType, ageMs, tally } = sibling;
   let at = also === undefined ? start : putDots(bytes, start, also, clock);
@@ -148,11 +123,8 @@ function putDots(bytes: Uint8Array, start: number, dots: readonly Dot[], clock: 
   return at;
 }
 
-// --- decoding ---------------------------------------------------------------------------------------------
-
 /**
- * Decodes an object. Its values are views of the bytes, not copies. Accepts the current version of the encoding and
- * version 1.
+ * Decodes an object of this version of the encoding, or of version 1. Its values are views of the bytes, not copies.
  *
  * @throws {ObjectFormatError} when the bytes are not a valid encoding of an object.
  */
@@ -169,8 +141,8 @@ export function decodeObject(record: EncodedObject): StoredObject {
   const fault = faultOf(replaced);
   if (fault !== null) throw new ObjectFormatError(fault);
   const count = reader.u32();
-  if (count === 0) throw new ObjectFormatError("no siblings");
-  if (count * SIBLING_BYTES > reader.left) throw new ObjectFormatError("more siblings than fit");
+  if (count === 0) throw new ObjectFormatError("the object has no siblings");
+  if (count * SIBLING_BYTES > reader.left) throw new ObjectFormatError("too few bytes for all siblings");
   const siblings = new Array<Sibling>(count);
   let previous: Dot | null = null;
   let lastIndex = 0;
@@ -181,7 +153,7 @@ export function decodeObject(record: EncodedObject): StoredObject {
     if (
       previous !== null && (actorIndex < lastIndex || actorIndex === lastIndex && counter <= previous.counter)
     ) {
-      throw new ObjectFormatError("siblings out of order");
+      throw new ObjectFormatError("the object has siblings out of order");
     }
     siblings[i] = sibling;
     previous = sibling.dot;
@@ -191,10 +163,7 @@ export function decodeObject(record: EncodedObject): StoredObject {
   return { clock, siblings, replaced };
 }
 
-/**
- * Converts an encoded object from version 1 of the encoding to the current version. Older data directories contain
- * objects of version 1. If the bytes are not an object of version 1, or are cut short, they are returned unchanged.
- */
+/** Converts an encoded object of version 1 to the current version. Returns other or incomplete bytes unchanged. */
 export function inThisVersion(record: EncodedObject): EncodedObject {
   if (record[0] !== LONG_VERSION) return record;
   const listAt = CLOCK_AT + CLOCK_ENTRY_BYTES * u16At(record, 1);
@@ -219,13 +188,13 @@ export function inThisVersion(record: EncodedObject): EncodedObject {
 function readClock(reader: ObjectReader): Clock {
   const count = reader.u16();
   if (count > LIMITS.clockEntries) {
-    throw new ObjectFormatError(`a clock of ${count} entries, over ${LIMITS.clockEntries}`);
+    throw new ObjectFormatError(`the object has ${count} clock entries, over ${LIMITS.clockEntries}`);
   }
   const clock = new Array<Dot>(count);
   for (let i = 0; i < count; i++) {
     const actor = reader.actor();
     const counter = reader.counter();
-    if (i > 0 && actor <= clock[i - 1]!.actor) throw new ObjectFormatError("clock out of order");
+    if (i > 0 && actor <= clock[i - 1]!.actor) throw new ObjectFormatError("clock entries are not sorted");
     clock[i] = { actor, counter };
   }
   return clock;
@@ -234,12 +203,12 @@ function readClock(reader: ObjectReader): Clock {
 function readSibling(reader: ObjectReader, clock: Clock, actorIndex: number): Sibling {
   const dot = readDot(reader, clock, actorIndex);
   const flags = reader.u8();
-  if (flags > SIBLING_FLAGS) throw new ObjectFormatError(`unknown flags ${flags}`);
+  if (flags > SIBLING_FLAGS) throw new ObjectFormatError(`a sibling has unknown flags ${flags}`);
   const tombstone = (flags & TOMBSTONE) !== 0;
   const crc32c = reader.u32();
   const wallMs = reader.u64();
   const valueBytes = reader.u32();
-  if (tombstone && (valueBytes > 0 || crc32c > 0)) throw new ObjectFormatError("a tombstone with a value");
+  if (tombstone && (valueBytes > 0 || crc32c > 0)) throw new ObjectFormatError("a tombstone has a value");
   const requestId = reader.hex(ID_BYTES);
   if (flags <= TOMBSTONE) {
     return { dot, requestId, tombstone, value: reader.view(valueBytes), crc32c, wallMs };
@@ -252,8 +221,8 @@ function readSibling(reader: ObjectReader, clock: Clock, actorIndex: number): Si
     ...(flags & TALLIED && { tally: reader.view(reader.u32()) }),
   };
   const { ageMs = -1, tally } = options;
-  if (ageMs >= wallMs) throw new ObjectFormatError("a value that is younger than its version");
-  if (tally !== undefined && !isTally(tally)) throw new ObjectFormatError("a tally that is not valid");
+  if (ageMs >= wallMs) throw new ObjectFormatError("a value is dated after the write that stored it");
+  if (tally !== undefined && !isTally(tally)) throw new ObjectFormatError("a counter has invalid increments");
   return { dot, requestId, tombstone, value: reader.view(valueBytes), crc32c, wallMs, ...options };
 }
 
@@ -261,15 +230,15 @@ function readDot(reader: ObjectReader, clock: Clock, actorIndex: number): Dot {
   const entry = clock[actorIndex];
   const counter = reader.counter();
   if (entry === undefined || counter > entry.counter) {
-    throw new ObjectFormatError("a sibling that the clock does not cover");
+    throw new ObjectFormatError("the object has a sibling that its clock does not cover");
   }
   // Usually the dot equals the clock's entry for the same actor. Then the entry itself is returned, to save memory.
   return counter === entry.counter ? entry : { actor: entry.actor, counter };
 }
 
 /**
- * Reads the other dots of a sibling, which follow its first `dot`. There is at least one, and all dots are in ascending
- * order.
+ * Reads the other dots (version names) of a sibling whose write was retried. The list is never empty, and all its dots
+ * are greater than `dot`, in ascending order.
  */
 function readAlso(reader: ObjectReader, clock: Clock, dot: Dot): Dot[] {
   const also: Dot[] = [];
@@ -277,15 +246,15 @@ function readAlso(reader: ObjectReader, clock: Clock, dot: Dot): Dot[] {
   let previous = dot;
   while (also.length < count) {
     const next = readDot(reader, clock, reader.u16());
-    if (compareDots(previous, next) >= 0) throw new ObjectFormatError("dots out of order");
+    if (compareDots(previous, next) >= 0) throw new ObjectFormatError("a write's versions are not sorted");
     also.push(next);
     previous = next;
   }
-  if (also.length === 0) throw new ObjectFormatError("no other dots");
+  if (also.length === 0) throw new ObjectFormatError("a retried write has only one version");
   return also;
 }
 
-/** Reads an encoded object. Adds methods for the types of fields that only objects have: counters and actor ids. */
+/** Reads the fields of an encoded object. Throws an {@link ObjectFormatError} if a field is not valid. */
 class ObjectReader extends ByteReader {
   counter(): number {
     const counter = this.u64();

@@ -2,13 +2,14 @@ import { assert, assertEquals, assertStrictEquals, assertThrows } from "../runti
 import { concatBytes, fromHex } from "../runtime/bytes.ts";
 import { crc32c } from "../runtime/crc32c.ts";
 import { LIMITS } from "../runtime/limits.ts";
-import { clockOf, EMPTY_CLOCK } from "./clock.ts";
+import { EMPTY_CLOCK } from "./clock.ts";
 import { mint, type Sibling, sizeBytes, type StoredObject } from "./object.ts";
 import { merge } from "./merge.ts";
 import { decodeObject, encodeObject, ObjectFormatError } from "./codec.ts";
 import { objectHash } from "./hash.ts";
 import { decodeTally, encodeTally } from "./tally_codec.ts";
 import { ENTRY_BYTES, NONE, withWrites } from "./replaced.ts";
+import { clockOf } from "./testing/objects.ts";
 
 const A = "a1".repeat(16);
 const B = "b2".repeat(16);
@@ -72,7 +73,7 @@ Deno.test("object codec: the largest counter and time, large values and long clo
   assertEquals(index.siblings[0]!.dot, { actor: A, counter: 2 });
 });
 
-Deno.test("object codec: a sibling can have several dots, and an empty or unsorted list of them is refused", () => {
+Deno.test("object codec: a sibling can have several version ids (dots), and an empty or unsorted list of them is refused", () => {
   const clock = clockOf({ actor: A, counter: 9 }, { actor: B, counter: 7 });
   const also = [{ actor: A, counter: 5 }, { actor: B, counter: 7 }];
   const of = object({ also }, clock);
@@ -81,9 +82,9 @@ Deno.test("object codec: a sibling can have several dots, and an empty or unsort
   assertEquals(decodeObject(encoded), of);
   const tombstone = object({ also, tombstone: true, value: new Uint8Array(0), crc32c: 0 }, clock);
   assertEquals(decodeObject(encodeObject(tombstone)), tombstone);
-  refused(encodeObject(object({ also: [also[1]!, also[0]!] }, clock)), "dots out of order");
-  refused(encodeObject(object({ also: [{ actor: A, counter: 2 }] }, clock)), "dots out of order");
-  refused(encodeObject(object({ also: [] }, clock)), "no other dots");
+  refused(encodeObject(object({ also: [also[1]!, also[0]!] }, clock)), "versions are not sorted");
+  refused(encodeObject(object({ also: [{ actor: A, counter: 2 }] }, clock)), "versions are not sorted");
+  refused(encodeObject(object({ also: [] }, clock)), "has only one version");
 });
 
 Deno.test("object codec: a decoded value is a view of the encoded bytes, not a copy", () => {
@@ -97,7 +98,7 @@ Deno.test("object codec: the encodings of many objects do not overwrite each oth
   assertEquals(encoded.map(decodeObject), objects);
 });
 
-Deno.test("object codec: actor ids that end with the same byte are not confused", () => {
+Deno.test("object codec: entries of version vectors are not confused if their actor ids end with the same byte", () => {
   const actors = ["11".repeat(16), "22".repeat(15) + "11", "33".repeat(15) + "11"];
   for (const actor of [...actors, ...actors]) {
     const one = object({ dot: { actor, counter: 2 } }, clockOf({ actor, counter: 2 }));
@@ -142,7 +143,7 @@ Deno.test("object codec: every combination of optional fields is encoded, and it
 
 Deno.test("object codec: an optional field with a wrong value is refused", () => {
   const { wallMs } = object().siblings[0]!;
-  refused(encodeObject(object({ ageMs: wallMs })), "younger than its version");
+  refused(encodeObject(object({ ageMs: wallMs })), "is dated after the write");
   for (const contentType of ["", "text/\nplain"]) {
     refused(encodeObject(object({ contentType })), "content type");
   }
@@ -152,10 +153,13 @@ Deno.test("object codec: an optional field with a wrong value is refused", () =>
   }];
   for (const over of wrong) {
     const tally = encodeTally({ changedMs: 0, entries: [{ ...entry, ...over }] });
-    refused(encodeObject(object({ tally })), "a tally");
+    refused(encodeObject(object({ tally })), "invalid increments");
   }
-  refused(encodeObject(object({ tally: encodeTally({ changedMs: 0, entries: [entry, entry] }) })), "a tally");
-  refused(encodeObject(object({ tally: encodeTally({ changedMs: 0, entries: [] }) })), "a tally");
+  refused(
+    encodeObject(object({ tally: encodeTally({ changedMs: 0, entries: [entry, entry] }) })),
+    "invalid increments",
+  );
+  refused(encodeObject(object({ tally: encodeTally({ changedMs: 0, entries: [] }) })), "invalid increments");
 });
 
 Deno.test("object codec: if bytes break a rule of the layout, they are refused with the right error", () => {
@@ -167,7 +171,7 @@ Deno.test("object codec: if bytes break a rule of the layout, they are refused w
   refused(patched(AT.dot, [0, 0, 0, 0, 0, 0, 0, 3]), "does not cover");
   refused(patched(AT.index, [0, 1]), "does not cover");
   refused(patched(AT.flags, [64]), "unknown flags");
-  refused(patched(AT.flags, [1]), "a tombstone with a value");
+  refused(patched(AT.flags, [1]), "a tombstone has a value");
   refused(patched(AT.wall, [0xff]), "past 2^53-1");
   refused(patched(AT.length, [0xff, 0xff, 0xff, 0xff]), "cut short");
   refused(patched(AT.replaced, [0xff, 0xff]), "cut short");
@@ -186,11 +190,11 @@ Deno.test("object codec: if bytes break a rule of the layout, they are refused w
   refused(listing(concatBytes(...many)), `over ${LIMITS.replacedRequests}`);
   refused(
     encodeObject(object({ tombstone: true, value: new Uint8Array(0), crc32c: 1 })),
-    "a tombstone with a value",
+    "a tombstone has a value",
   );
   const two = clockOf({ actor: A, counter: 2 }, { actor: B, counter: 2 });
-  refused(encodeObject(object({}, two.toReversed())), "clock out of order");
-  refused(encodeObject(object({}, [two[0]!, two[0]!])), "clock out of order");
+  refused(encodeObject(object({}, two.toReversed())), "clock entries are not sorted");
+  refused(encodeObject(object({}, [two[0]!, two[0]!])), "clock entries are not sorted");
   const [sibling] = object().siblings;
   const of = (...siblings: Sibling[]) => encodeObject({ clock: two, siblings, replaced: NONE });
   refused(of(sibling!, sibling!), "siblings out of order");
@@ -263,7 +267,7 @@ Deno.test("object codec: the example in storage/FORMAT.md is correct", () => {
   assertEquals(encodeObject(both).toHex(), bytes.toHex());
 });
 
-Deno.test("tally: the example in storage/FORMAT.md is correct", () => {
+Deno.test("counter codec: the example in storage/FORMAT.md is correct", () => {
   const page = Deno.readTextFileSync(new URL("../../storage/FORMAT.md", import.meta.url));
   const lines = /```tally\n([^`]*)```/.exec(page)![1]!.split("\n");
   const bytes = fromHex(lines.map((line) => line.slice(0, 42).replaceAll(" ", "")).join(""))!;

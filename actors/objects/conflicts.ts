@@ -1,18 +1,14 @@
 /**
  * The policy for concurrent writes.
  *
- * With the policy `siblings` all concurrent values are kept and shown, until a client reads them and writes the key
- * again.
+ * With `siblings`, all concurrent values are kept and shown, until a client reads them and writes the key again.
  *
- * The policy `last-write-wins` is for users who prefer losing a write to resolving conflicts. A write then replaces
- * everything that its coordinator holds under the key, whether the client has seen it or not. The node counts the
- * values that are lost in this way. Replicas may still have several siblings, if clients wrote through different
- * coordinators. Then a reader gets only the newest sibling: the one with the latest creation time, by the clock of the
- * node that created it. If the times are equal, the sibling with the greater dot counts as newer. Merging does not
- * depend on the policy. So replicas become equal whatever their wall clocks say, and a change of the policy loses no
- * stored data.
- *
- * @module
+ * `last-write-wins` is for users who prefer losing a write to resolving conflicts. A write then replaces everything
+ * that its coordinator holds under the key, whether the client has seen it or not. The node counts the values that are
+ * lost in this way. Replicas may still have several siblings, if clients wrote through different coordinators. Then a
+ * reader gets only the newest: the one with the latest creation time, by the clock of the node that created it, or at
+ * equal times the one whose version has the greater name (dot). Merging does not depend on the policy. So replicas
+ * become equal whatever their wall clocks say, and a change of the policy loses no stored data.
  */
 
 import { type Clock, compareDots, join } from "./clock.ts";
@@ -26,18 +22,12 @@ export type ConflictPolicy = "siblings" | "last-write-wins";
 /** All conflict policies. */
 export const CONFLICT_POLICIES: readonly ConflictPolicy[] = ["siblings", "last-write-wins"];
 
-/**
- * Returns a clock that covers all versions that a client write replaces. These are the versions that the client had
- * seen (`context`). With `last-write-wins`, the write also replaces all versions that the replica holds (`held`).
- */
+/** The versions that a write replaces: those that its client had seen, and with `last-write-wins` all `held` ones. */
 export function replacedBy(policy: ConflictPolicy, context: Clock, held: StoredObject | null): Clock {
   return policy === "siblings" || held === null ? context : join(context, held.clock);
 }
 
-/**
- * Counts the values in `held` that a write replaces although its client had not seen them. Always 0 with the policy
- * `siblings`.
- */
+/** Counts the values in `held` that a write replaces with `last-write-wins`, although its client had not seen them. */
 export function unseen(policy: ConflictPolicy, seen: Seen, held: StoredObject | null): number {
   if (policy === "siblings" || held === null) return 0;
   return held.siblings.filter((sibling) => !sibling.tombstone && !hasSeen(seen, sibling)).length;
@@ -45,11 +35,11 @@ export function unseen(policy: ConflictPolicy, seen: Seen, held: StoredObject | 
 
 /** The part of an object that a reader gets. */
 export interface Shown {
-  /** The values, in the order of their dots. */
+  /** The values, sorted by the names (dots) of their versions. */
   readonly values: readonly SiblingValue[];
   /**
-   * The age of the youngest value that was deleted or has expired. It was written at the same time as `values`, which
-   * may be older or younger. Absent if there is none.
+   * When the newest deleted or expired sibling was written. Absent if there is none. If all `values` are older, a
+   * client that expects only one value gets none.
    */
   readonly goneMs?: number;
 }
@@ -58,24 +48,6 @@ export interface Shown {
  * Returns the values of an object that are shown to a reader: all of them, or with `last-write-wins` only the newest.
  * A counter has only one value, whatever the policy is. Expired values are left out. `wallMs` returns the current time,
  * and is called only if a value can expire. If it returns null, the time is not known and no value counts as expired.
- *
- * @example
- * ```ts
- * import { shownValues } from "./conflicts.ts";
- * import { assertEquals } from "@std/assert";
- *
- * const sibling = (counter: number, wallMs: number) => ({
- *   dot: { actor: "a", counter },
- *   requestId: "",
- *   tombstone: false,
- *   value: Uint8Array.of(counter),
- *   crc32c: 0,
- *   wallMs,
- * });
- * const object = { clock: [], siblings: [sibling(1, 20), sibling(2, 10)], replaced: new Uint8Array(0) };
- * assertEquals(shownValues("siblings", object, () => null).values.length, 2);
- * assertEquals(shownValues("last-write-wins", object, () => null).values[0]!.value, Uint8Array.of(1));
- * ```
  */
 export function shownValues(
   policy: ConflictPolicy,

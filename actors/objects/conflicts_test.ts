@@ -22,7 +22,7 @@ function shown(
   return values.map(({ value }) => new TextDecoder().decode(value));
 }
 
-Deno.test("conflicts: last-write-wins returns the newest value, or at equal times the one with the greater actor id", () => {
+Deno.test("conflicts: last-write-wins returns the newest value; at equal times, the greater actor id in the version wins", () => {
   for (const siblings of [[sibling("a", 3), sibling("b", 2)], [sibling("b", 2), sibling("a", 3)]]) {
     assertEquals(shown("last-write-wins", siblings, null), ["a"]);
     assertEquals(shown("siblings", siblings, null).sort(), ["a", "b"]);
@@ -32,7 +32,7 @@ Deno.test("conflicts: last-write-wins returns the newest value, or at equal time
   }
 });
 
-Deno.test("conflicts: an expired value is not shown, unless the time is unknown", () => {
+Deno.test("conflicts: an expired value is not shown, unless the current time is unknown", () => {
   const siblings = [sibling("a", 1, 100), sibling("b", 1)];
   assertEquals(shown("siblings", siblings, 99), ["a", "b"]);
   assertEquals(shown("siblings", siblings, 100), ["b"]);
@@ -40,7 +40,7 @@ Deno.test("conflicts: an expired value is not shown, unless the time is unknown"
   assertEquals(shown("siblings", siblings.slice(0, 1), 100), []);
 });
 
-Deno.test("conflicts: with last-write-wins, a write replaces all siblings, and counts those that its client never saw", () => {
+Deno.test("conflicts: with last-write-wins, a write replaces all siblings; those that its client never saw are counted", () => {
   const tombstone = { ...sibling("c", 1), tombstone: true };
   const clock = ["a", "b", "c"].map((actor) => ({ actor, counter: 1 }));
   const held = { clock, siblings: [sibling("a", 1), sibling("b", 1), tombstone], replaced: NONE };

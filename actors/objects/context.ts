@@ -1,32 +1,28 @@
 /**
- * A context describes what a client has seen of a key. The client gets a context with each answer, and sends it with
- * its next write.
+ * A context tells what a client has seen of a key. The client gets a context with each answer, and sends it with its
+ * next write.
  *
  * A client that has read a key has seen a whole object, and the object's clock describes that. A client that has
- * written a key has seen the versions that its previous context covers, and its own write. A clock cannot always
- * describe that: the entry (s, 5) also covers the version (s, 4), which may be a sibling that the client has never
- * read. So a context may name one single write in addition to its clock. If the key is a counter, the context also has
- * the increments that the client has seen. Otherwise a replica that knows later increments could not tell them apart
- * (`tally.ts`).
+ * written a key has seen what its previous context covers, and its own write. A clock cannot always describe that: the
+ * entry (s, 5) also covers the version (s, 4), which may be a sibling that the client has never read. So a context may
+ * name one single write in addition to its clock. The context of a counter also has the increments that the client has
+ * seen, so that a replica can tell them from later ones (`tally.ts`).
  *
- * To the client a context is opaque. But a client might invent one, send the context of another key, or damage it.
- * Its write would then silently replace values that the client never saw. So a context ends with a checksum over the
- * cluster, the key and the other fields, and a context with a wrong checksum is refused. The count and the entries
- * are encoded as in RLDB, the project that denamo started from:
+ * A write with a damaged context, or with the context of another key, would silently replace values that the client
+ * never saw. So a context ends with a checksum over the cluster, the key and the other fields, and a context with a
+ * wrong checksum is refused. The count and the entries are encoded as in RLDB, the project that denamo started from:
  *
  * | size | field |
  * | --- | --- |
  * | 4 | number of clock entries, at most `LIMITS.clockEntries`. Plus 2^31 if there is a tally |
  * | 32 each | actor id (16), counter (16), ascending by actor id, counters 1 to 2^53-1 |
  * | 32 or 0 | the same fields for the one write that was seen in addition to the clock |
- * | T + 4 or 0 | a tally (`storage/FORMAT.md`), and its size T |
+ * | T + 4 or 0 | the increments of a counter (a tally: see `storage/FORMAT.md`), and their size T |
  * | 4 | CRC-32C of the cluster id in UTF-8, a zero byte, the key, and everything above |
  *
- * Numbers are big-endian. A client that has seen nothing has an empty context of no bytes. The CRC detects every single
- * flipped bit and every burst of up to 32 bits. It accepts the context of another key once in 2^32 times. The checksum
- * does not stop a client that forges contexts on purpose, but such a client could simply delete the key instead.
- *
- * @module
+ * Numbers are big-endian. A client that has seen nothing has an empty context of no bytes. The CRC accepts the
+ * context of another key once in 2^32 times. It does not stop a client that forges contexts on purpose, but such a
+ * client could simply delete the key instead.
  */
 
 import { encodeUtf8, putU32, putU64, u32At, u64At } from "../runtime/bytes.ts";
@@ -34,27 +30,21 @@ import { crc32c } from "../runtime/crc32c.ts";
 import { LIMITS } from "../runtime/limits.ts";
 import { Slab } from "../runtime/slab.ts";
 import { type Clock, type Dot, EMPTY_CLOCK, isCounter } from "./clock.ts";
-import { actorAt, ID_BYTES, putId } from "./layout.ts";
+import { actorAt, ID_BYTES, putActor } from "./layout.ts";
 import { isTally } from "./tally_codec.ts";
 
 const COUNT_BYTES = 4;
 const ENTRY_BYTES = 32;
 const CHECKSUM_BYTES = 4;
-/** Added to the number of clock entries if the context has a tally. */
+/** Added to the number of clock entries if the context also has the increments of a counter (a tally). */
 const TALLIED = 2 ** 31;
 const SEPARATOR = Uint8Array.of(0);
 const slab = new Slab(4 * 1024, 1024);
 
-/**
- * The cluster id that was used last, and its checksum. The checksum is cached, because encoding the id as UTF-8 takes
- * time.
- */
+/** The checksum of the cluster id that was used last. It is cached, because encoding the id takes time. */
 let cluster = { id: "", seed: crc32c(SEPARATOR) };
 
-/**
- * Calculates the checksum of the context in `bytes`, for this key and this cluster. It leaves out the last four bytes,
- * where the checksum itself is stored.
- */
+/** The checksum of a context. It leaves out the last four bytes, where the checksum itself is stored. */
 function checksum(bytes: Uint8Array, key: Uint8Array, clusterId: string): number {
   if (cluster.id !== clusterId) {
     cluster = { id: clusterId, seed: crc32c(SEPARATOR, crc32c(encodeUtf8(clusterId))) };
@@ -64,29 +54,14 @@ function checksum(bytes: Uint8Array, key: Uint8Array, clusterId: string): number
 
 /** What a client has seen of a key. */
 export interface Seen {
-  /** The client has seen all versions that this clock covers. */
+  /** The client has seen all versions that this clock includes. */
   readonly clock: Clock;
-  /** The client's own last write to the key. The client has seen it, although `clock` may not cover it. */
+  /** The client's own last write to the key. The client has seen it, although `clock` may not include it. */
   readonly own?: Dot;
   /** The increments of a counter that the client has seen: see {@link seenTally}. */
   readonly tally?: Uint8Array;
 }
 
-/**
- * Encodes what a client has seen of `key`.
- *
- * @example
- * ```ts
- * import { decodeSeen, encodeContext } from "./context.ts";
- * import { encodeUtf8 } from "../runtime/bytes.ts";
- * import { assertEquals } from "../runtime/testing/assert.ts";
- *
- * const clock = [{ actor: "0a".repeat(16), counter: 7 }];
- * const context = encodeContext({ clock }, encodeUtf8("foo"), "cluster");
- * assertEquals(decodeSeen(context, encodeUtf8("foo"), "cluster"), { clock });
- * assertEquals(decodeSeen(context, encodeUtf8("bar"), "cluster"), null);
- * ```
- */
 export function encodeContext({ clock, own, tally }: Seen, key: Uint8Array, clusterId: string): Uint8Array {
   const dots = own === undefined ? clock : [...clock, own];
   if (dots.length === 0) return new Uint8Array(0);
@@ -94,7 +69,7 @@ export function encodeContext({ clock, own, tally }: Seen, key: Uint8Array, clus
   const bytes = slab.take(COUNT_BYTES + ENTRY_BYTES * dots.length + tallyBytes + CHECKSUM_BYTES);
   let at = putU32(bytes, 0, clock.length + (tally === undefined ? 0 : TALLIED));
   for (const { actor, counter } of dots) {
-    at = putId(bytes, at, actor);
+    at = putActor(bytes, at, actor);
     at = putU64(bytes, at + 8, counter);
   }
   if (tally !== undefined) {
@@ -124,7 +99,7 @@ function withTally(bytes: Uint8Array, count: number): Seen | null {
   return seen !== null && isTally(tally) ? { ...seen, tally } : null;
 }
 
-/** Decodes the clock entries and the client's own write, which take the bytes up to `end`. */
+/** Decodes `count` clock entries, and the client's own last write if it follows them before the offset `end`. */
 function seenIn(bytes: Uint8Array, count: number, end: number): Seen | null {
   const dots = (end - COUNT_BYTES) / ENTRY_BYTES;
   if (dots !== count && dots !== count + 1) return null;

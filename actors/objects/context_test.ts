@@ -3,8 +3,9 @@ import { assert, assertEquals } from "../runtime/testing/assert.ts";
 import { concatBytes, encodeUtf8, toHex } from "../runtime/bytes.ts";
 import { crc32c } from "../runtime/crc32c.ts";
 import { LIMITS } from "../runtime/limits.ts";
-import { type Clock, clockOf, EMPTY_CLOCK } from "./clock.ts";
+import { type Clock, EMPTY_CLOCK } from "./clock.ts";
 import { decodeSeen, encodeContext } from "./context.ts";
+import { clockOf } from "./testing/objects.ts";
 
 const CLUSTER = "c1".repeat(16);
 const FOO = encodeUtf8("foo");
@@ -89,7 +90,7 @@ Deno.test("FAULTS 24: a context is refused if a bit is flipped, or if bytes are 
   fc.assert(refusesDamage(decodeClock), { numRuns: 30 });
 });
 
-Deno.test("context: planted bug: the decoder ignores the checksum; both tests detect it", () => {
+Deno.test("context: planted bug: the decoder ignores the checksum; the tests for damaged bytes and for other keys detect it", () => {
   const careless: Decode = (bytes, key, cluster) =>
     decodeClock(seal(bytes.subarray(0, -4), key), key, cluster);
   assert(fc.check(refusesOtherKeys(careless)).failed);

@@ -1,15 +1,11 @@
 /**
- * Exact decimal numbers, for counters. Pure.
- *
- * In binary fractions, 0.1 + 0.2 is not 0.3. Redis shows at most 17 digits after the point. So a number is kept here as
- * a whole number of units, and a unit is 10^-17. Then sums are exact.
- *
- * @module
+ * Exact decimal numbers, for counters. In binary fractions, 0.1 + 0.2 is not 0.3. So a number is kept here as a whole
+ * number of units, and a unit is 10^-17, because Redis shows at most 17 digits after the point.
  */
 
-/** The digits after the point. */
+/** The most digits after the point. */
 const FRACTION_DIGITS = 17;
-/** The digits before the point. Clients cannot read a longer number, because the largest double is about 10^308. */
+/** The most digits before the point. A longer number would not fit into a double, which clients may use. */
 const WHOLE_DIGITS = 308;
 /** The longest text that is read as a number. Reading a text of a million digits would take seconds. */
 const TEXT_CHARACTERS = 1_024;
@@ -18,7 +14,7 @@ const CANONICAL = /^-?(?:0|[1-9]\d{0,307})(?:\.\d{0,16}[1-9])?$/;
 
 const LARGEST = 10n ** BigInt(WHOLE_DIGITS + FRACTION_DIGITS);
 
-/** Read a number such as `10`, `-1.5` or `3e2`. Returns its units; null if the text is no number, or too large. */
+/** Read a number such as `10`, `-1.5` or `3e2`, in units of 10^-17. Null if it is not a number, or too large. */
 export function unitsIn(text: string): bigint | null {
   const found = text.length <= TEXT_CHARACTERS && /^([+-]?)(\d*)\.?(\d*)(?:e([+-]?\d{1,4}))?$/i.exec(text);
   if (!found) return null;
@@ -31,7 +27,7 @@ export function unitsIn(text: string): bigint | null {
   return sign === "-" ? -units : units;
 }
 
-/** Read a whole number of 64 bits. Returns null if the text is not exactly what `String` makes of such a number. */
+/** Read a whole number of 64 bits. Returns null for other ways to write it, such as `+1` or `01`. */
 export function int64In(text: string): bigint | null {
   const number = /^(0|-?[1-9]\d{0,18})$/.test(text) ? BigInt(text) : null;
   return number !== null && BigInt.asIntN(64, number) === number ? number : null;

@@ -2,7 +2,7 @@ import fc from "fast-check";
 import { assertEquals } from "../runtime/testing/assert.ts";
 import { decimalOf, isDecimal, isTooLarge, unitsIn } from "./decimal.ts";
 
-Deno.test("decimal: numbers are added exactly, and other texts are refused", () => {
+Deno.test("decimal: numbers are added exactly, and texts that are not valid numbers are refused", () => {
   const sum = (a: string, b: string) => decimalOf(unitsIn(a)! + unitsIn(b)!);
   assertEquals(
     [sum("0", "0.1"), sum("0.1", "0.2"), sum("10.50", "0.1"), sum("5.0e3", "+200"), sum("-1", "1")],
@@ -18,7 +18,7 @@ Deno.test("decimal: numbers are added exactly, and other texts are refused", () 
   assertEquals([isTooLarge(unitsIn("9e307")!), isTooLarge(2n * unitsIn("9e307")!)], [false, true]);
 });
 
-Deno.test("decimal: a sum is that of whole numbers with the point moved, and has only one text", () => {
+Deno.test("decimal: sums are exact, and each number is written in only one way", () => {
   const digits = fc.bigInt(-(10n ** 40n), 10n ** 40n);
   fc.assert(fc.property(digits, digits, fc.nat(17), (a, b, places) => {
     const sum = decimalOf(unitsIn(`${a}e-${places}`)! + unitsIn(`${b}e-${places}`)!);

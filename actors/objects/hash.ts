@@ -3,14 +3,11 @@
  *
  * Two replicas must get the same hash exactly if they hold the same object. So the hash is calculated from the encoding
  * (`codec.ts`), which is the same for equal objects. Every write needs two hashes, of the old record and of the new
- * one, and a value may have 8 MiB. So the hash leaves out the values themselves. Instead it covers the CRC-32C, the
- * length and the dot of each value. No two values ever have the same dot.
+ * one, and a value may have 8 MiB. So the hash leaves out the values. Instead it covers the CRC-32C, the length and the
+ * dot of each value. No two values ever have the same dot.
  *
- * The hash has two halves of 32 bits, which are calculated in different ways. Both begin with the key. A CRC alone
- * would not be enough, because it is linear: if two keys exchanged their objects, the sum of their hashes would
- * not change.
- *
- * @module
+ * The two halves of the hash are calculated in different ways. A CRC alone would not be enough, because it is linear:
+ * if two keys exchanged their objects, the sum of their hashes would not change.
  */
 
 import { putU32, u16At, u32At } from "../runtime/bytes.ts";
@@ -29,11 +26,9 @@ import {
 import { ENTRY_BYTES } from "./replaced.ts";
 import type { EncodedObject } from "./ids.ts";
 
-/** A hash of 64 bits, as two independent unsigned numbers. */
+/** A hash of 64 bits, as two unsigned numbers: `low` is calculated with Murmur3, and `high` with CRC-32C. */
 export interface ObjectHash {
-  /** The first 32 bits, calculated with Murmur3. */
   readonly low: number;
-  /** The other 32 bits, calculated with CRC-32C. */
   readonly high: number;
 }
 
@@ -78,10 +73,7 @@ export function encodeHash({ low, high }: ObjectHash): Uint8Array {
   return bytes;
 }
 
-/**
- * The last step of Murmur3. Every bit of the result depends on every bit of the input, and the dependence is not
- * linear.
- */
+/** The last step of Murmur3, after which every bit of the result depends on every bit of the input. */
 function mix(bits: number): number {
   let hash = Math.imul(bits ^ (bits >>> 16), 0x85ebca6b);
   hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2ae35);

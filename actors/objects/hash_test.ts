@@ -81,7 +81,7 @@ Deno.test("object hash: invalid objects also have a hash, and every hash is enco
   }
 });
 
-Deno.test("object hash: the hash depends on the time at which a value expires, and on all bytes after the value", () => {
+Deno.test("object hash: the hash covers the time at which a value expires, and all other bytes that follow the value", () => {
   let object: StoredObject | null = null;
   for (let n = 1; n <= 4; n++) {
     const value = new Uint8Array(20).fill(n);

@@ -1,13 +1,11 @@
 /**
- * The history of an object is the data that is needed only to recognise older copies of the object. It consists of
- * tombstones, the list of replaced requests, and the clock entries of actors that wrote none of the siblings. If the
- * history were never removed, it would grow larger than the values.
+ * The history of an object is the data that is needed only to recognise older copies of the object: tombstones, the
+ * list of replaced requests, and the clock entries of actors that wrote none of the siblings. If it were never removed,
+ * it would grow larger than the values.
  *
  * The history can be removed when no node holds an older copy any more. `actors/repair/collector.ts` explains how the
  * members find that out. A client may still have a context with a removed clock entry. That context stays valid,
  * because the client's next write adds the entry to the object again.
- *
- * @module
  */
 
 import type { ActorId } from "./ids.ts";
@@ -16,20 +14,11 @@ import { CLOCK_ENTRY_BYTES } from "./layout.ts";
 import { ENTRY_BYTES, NONE } from "./replaced.ts";
 import { hasTally, shortened, tallyEntries } from "./tally.ts";
 
-/**
- * An object keeps its replaced requests and unneeded clock entries if they are fewer than this. Removing them would
- * free little space, but all owners would have to write the object again.
- */
-const LONG = 16;
-/**
- * If the values of an object are more than this many times as large as its replaced requests and unneeded clock
- * entries, the object keeps these entries. To remove them, all owners would have to write the values again.
- */
+/** The history of an object is removed only if it has this many entries, because the removal costs a write. */
+export const LONG = 16;
+/** An object also keeps its history if its values are more than this many times as large as the history. */
 const MOST_TIMES = 8;
-/**
- * If an object has at least this many unneeded clock entries, they are removed even if its values are large, because
- * the number of clock entries is limited.
- */
+/** If an object has this many old clock entries, its history is always removed, because their number is limited. */
 const MANY_CLOCK_ENTRIES = 128;
 
 /** Whether the object holds nothing but tombstones. */
@@ -38,10 +27,9 @@ export function isDeleted({ siblings }: Pick<StoredObject, "siblings">): boolean
 }
 
 /**
- * Whether the object has so many old entries that they should be removed. Old entries are the replaced requests, the
- * clock entries of actors that wrote none of the siblings, and the entries of a tally. False if there are fewer than
- * `least` of them, or if they are small compared to the values. Also false if the object holds only tombstones, because
- * then it can be removed as a whole.
+ * Whether the object has so many old entries that they should be removed: replaced requests, clock entries of actors
+ * that wrote none of the siblings, and increments of a counter. False if there are fewer than `least`, or if they are
+ * small compared to the values. Also false if the object holds only tombstones, because then it is removed as a whole.
  */
 export function hasLongHistory(object: StoredObject, least: number = LONG): boolean {
   const { clock, siblings, replaced } = object;
@@ -55,9 +43,8 @@ export function hasLongHistory(object: StoredObject, least: number = LONG): bool
 }
 
 /**
- * Returns the object without its replaced requests, and without the clock entries of actors that wrote none of its
- * siblings. The tally of a counter becomes shorter. Returns null if the object holds only tombstones, because then it
- * can be removed as a whole.
+ * Returns the object without the entries that {@link hasLongHistory} counts. The increments of a counter are added up
+ * to fewer entries. Returns null if the object holds only tombstones, because then it can be removed as a whole.
  */
 export function withoutHistory(object: StoredObject): StoredObject | null {
   if (isDeleted(object)) return null;
@@ -67,7 +54,12 @@ export function withoutHistory(object: StoredObject): StoredObject | null {
   return { clock: clock.filter(({ actor }) => writers.has(actor)), siblings, replaced: NONE };
 }
 
-/** The ids of all actors that occur in the dots of the siblings. */
+/** The ids of all actors that created versions which are still siblings. */
 function writersOf({ siblings }: StoredObject): ReadonlySet<ActorId> {
-  return new Set(siblings.flatMap(({ dot, also = [] }) => [dot.actor, ...also.map(({ actor }) => actor)]));
+  const writers = new Set<ActorId>();
+  for (const { dot, also } of siblings) {
+    writers.add(dot.actor);
+    also?.forEach(({ actor }) => writers.add(actor));
+  }
+  return writers;
 }

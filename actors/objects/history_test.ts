@@ -23,7 +23,7 @@ function writtenBy(times: number, sizeBytes: number | null): StoredObject {
   return object!;
 }
 
-Deno.test("history: a history of 16 entries is removed, unless the value is much larger than the history (6000579)", () => {
+Deno.test("history: what an object stores about 8 replaced writes is removed, unless the value is much larger (6000579)", () => {
   const isLong = (times: number, sizeBytes: number | null) => hasLongHistory(writtenBy(times, sizeBytes));
   // Each write but the last leaves a clock entry of 24 bytes and a replaced request of 15.
   assertEquals([isLong(8, 10), isLong(9, 10)], [false, true]);
@@ -36,7 +36,7 @@ Deno.test("history: a history of 16 entries is removed, unless the value is much
   assertEquals(isLong(9, null), false, "a tombstone is collected as a whole");
 });
 
-Deno.test("history: the clock entries of actors whose values are still there are not old", () => {
+Deno.test("history: clock entries that belong to current siblings do not count as history", () => {
   let object: StoredObject | null = null;
   for (let n = 1; n <= 20; n++) {
     const actor = `${n}`.padStart(32, "0");

@@ -1,16 +1,7 @@
-/**
- * Types for the ids of nodes, actors and requests, and for encoded objects.
- *
- * @module
- */
-
 /** The id of a member of the ring: 16 random bytes as 32 hex digits. It is stored in the node's data directory. */
 export type NodeId = string;
 
-/**
- * The id under which a store creates versions: 16 random bytes as 32 hex digits. The store takes a new actor id at each
- * start, so this id differs from the {@link NodeId}.
- */
+/** The id under which a store creates versions: 32 hex digits, like {@link NodeId}, but new at each start. */
 export type ActorId = string;
 
 /** The id of one client write: 16 random bytes as 32 hex digits. All retries of the write have the same id. */

@@ -1,10 +1,7 @@
 /**
- * Merges what two replicas know about one key. `object.ts` explains the rules.
- *
- * Merging is commutative, associative and idempotent, as long as no list of replaced requests exceeds its maximum
- * length. So replicas become equal in whatever order they exchange their objects.
- *
- * @module
+ * Merges what two replicas know about one key. `object.ts` explains the rules. Merging is commutative, associative and
+ * idempotent, as long as no list of replaced requests exceeds its maximum length. So replicas become equal in whatever
+ * order they exchange their objects.
  */
 
 import { type Clock, compareDots, covers, descends, type Dot, join } from "./clock.ts";
@@ -13,22 +10,7 @@ import { coversAny, dotsOf, type Sibling, type StoredObject } from "./object.ts"
 import { has, join as joinReplaced, type Replaced, withWrites } from "./replaced.ts";
 import { longerCopy } from "./tally.ts";
 
-/**
- * Merges two objects of the same key. The limits on objects do not apply here: a merge is never refused.
- *
- * @example
- * ```ts
- * import { merge } from "./merge.ts";
- * import { mint } from "./object.ts";
- * import { assert, assertEquals } from "../runtime/testing/assert.ts";
- *
- * const write = { context: [], value: new Uint8Array(0), crc32c: 0, wallMs: 0 };
- * const here = mint(null, { ...write, requestId: "1".repeat(32), dot: { actor: "a", counter: 1 } });
- * const there = mint(null, { ...write, requestId: "2".repeat(32), dot: { actor: "b", counter: 7 } });
- * assert(here.ok && there.ok);
- * assertEquals(merge(here.object, there.object).siblings.length, 2);
- * ```
- */
+/** Merges two objects of the same key. The limits on objects do not apply here: a merge is never refused. */
 export function merge(a: StoredObject, b: StoredObject): StoredObject {
   if (a === b) return a;
   const siblings: Sibling[] = [];
@@ -51,16 +33,16 @@ export function merge(a: StoredObject, b: StoredObject): StoredObject {
   return withoutReplaced(join(a.clock, b.clock), siblings, gone, joinReplaced(a.replaced, b.replaced));
 }
 
-/** Finds the sibling of an object that comes from the same client write as the given sibling. Their dots may differ. */
+/** Finds the sibling of an object that comes from the same client write as the given one, maybe under another dot. */
 function sameWrite({ siblings }: StoredObject, { dot, requestId }: Sibling): Sibling | undefined {
   return siblings.find((one) => compareDots(one.dot, dot) === 0) ??
     siblings.find((one) => one.requestId === requestId);
 }
 
 /**
- * Combines two siblings that come from the same write, but from two objects. `own` is the clock of the object with
- * `mine`, and `other` is the clock of the object with `theirs`. Returns null if one of the objects knows that the write
- * was replaced. This is the case if its clock covers a dot that only the sibling of the other object has.
+ * Combines two siblings that come from the same write. `own` is the clock of the object with `mine`, and `other` that
+ * of the object with `theirs`. Returns null if one of the objects knows that the write was replaced: its clock then
+ * includes a dot that only the sibling of the other object has.
  */
 function combined(mine: Sibling, own: Clock, theirs: Sibling, other: Clock): Sibling | null {
   if (mine.also === undefined && theirs.also === undefined && compareDots(mine.dot, theirs.dot) === 0) {
@@ -81,17 +63,15 @@ function withAllDots(a: Sibling, b: Sibling): Sibling {
   return { ...copyOf(a, b), dot: dot!, ...(also.length > 0 && { also }) };
 }
 
-/** Chooses the sibling whose value is kept: the one with the smaller dot. */
+/** Chooses the sibling whose value is kept: the one with the smaller dot. So all replicas keep the same one. */
 function copyOf(a: Sibling, b: Sibling): Sibling {
   const order = compareDots(a.dot, b.dot);
   return order === 0 ? longerCopy(a, b) : order < 0 ? a : b;
 }
 
 /**
- * Chooses the siblings to keep if each of two objects says that the siblings of the other object were replaced. This
- * happens if a write was retried, and the context of the retry covers the version that the first attempt created. Then
- * the retry has replaced that version, although both come from the same write. So they are kept as one sibling, which
- * has the dots of both attempts.
+ * Chooses the siblings to keep if each of two objects says that all siblings of the other were replaced. This happens
+ * if a retried write has replaced its own first version. One sibling of each write is kept, with all its dots.
  */
 function survivors(gone: readonly Sibling[]): Sibling[] {
   const kept = new Map<RequestId, Sibling>();
@@ -103,10 +83,10 @@ function survivors(gone: readonly Sibling[]): Sibling[] {
 }
 
 /**
- * Makes an object from `siblings`, but leaves out late retries of replaced writes. A sibling is a late retry if its
- * request id is in `known`, the list of replaced writes. The late retries and the siblings in `gone` are added to that
- * list. If all siblings seem to be late retries, a client has used one request id for several writes. Then all siblings
- * are kept, because an additional value does less harm than a lost one.
+ * Makes an object from `siblings`, but leaves out late retries: siblings whose request id is in `known`, the list of
+ * replaced writes. Adds to this list the siblings that were left out, and the replaced siblings in `gone`. If all
+ * siblings seem to be late retries, a client has used one request id for several writes. Then all siblings are kept,
+ * because an additional value does less harm than a lost one.
  */
 function withoutReplaced(
   clock: Clock,

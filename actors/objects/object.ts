@@ -10,15 +10,14 @@
  * A naive attempt: give each value a version vector. This is the vector that the writer had read, but with a new number
  * for the server that accepts the write (Dynamo, section 4.4). Clients A and B have read nothing, and both write at
  * server s. A's value gets {s: 1}. If B's value gets {s: 2}, it replaces A's value, which B never saw. If both values
- * are kept under {s: 2}, a client that has seen only one of them cannot say which one. Then no write ever replaces a
- * value, and siblings pile up (Riak's sibling explosion). One number per server cannot express "2, but not 1".
+ * are kept under {s: 2}, a client that has seen only one of them cannot say which one. So no write may replace them,
+ * and siblings pile up (Riak's sibling explosion). One number per server cannot express "2, but not 1".
  *
  * The idea: dotted version vectors (Preguiça, Baquero, Almeida, Fonte, Gonçalves 2010, "Dotted Version Vectors:
- * Efficient Causality Tracking for Distributed Key-Value Stores"; Almeida et al. 2014, "Scalable and Accurate
- * Causality Tracking for Eventually Consistent Stores", section 5). The name of a value is separate from what its
- * writer had seen. Each value is named by a dot of its own: (s, 2) is the second version that server s created. The
- * object has one version vector, its clock, which covers all dots that the object knows about. If the clock covers a
- * dot, but no sibling has that dot, the value with that dot was replaced. So
+ * Efficient Causality Tracking for Distributed Key-Value Stores"; Almeida et al. 2014, "Scalable and Accurate Causality
+ * Tracking for Eventually Consistent Stores", section 5). Each value is named by a dot of its own: (s, 2) is the second
+ * version that server s created. The object has one version vector, its clock, which covers all dots that the object
+ * knows about. If the clock covers a dot, but no sibling has that dot, the value with that dot was replaced. So
  *  - a write with a context replaces exactly the siblings whose dots the context covers ({@link mint});
  *  - a merge keeps a sibling if the other side has it too, or if the other side's clock does not cover it
  *    (`merge.ts`).
@@ -27,28 +26,25 @@
  * The gap rule: a clock entry (s, 2) also says that the replica knows what became of version (s, 1). So a replica that
  * holds dot (s, n) of a key must also hold every earlier version of s for that key, or know that it was replaced.
  * Therefore a coordinator merges a write into its own object first, and sends the whole merged object. For the same
- * reason a server must take a new actor id if it may have forgotten which dots it issued. If it counted from 1 again,
- * the clocks of other replicas would already cover its new dots, and its writes would vanish at the first merge (Riak's
- * kv679). `object_history_test.ts` plants each of these bugs and shows that siblings go missing.
+ * reason a server that may have forgotten which dots it issued must take a new actor id (`dots.ts`). Otherwise the
+ * clocks of other replicas would already cover its new dots, and its writes would vanish at the first merge.
+ * `object_history_test.ts` breaks each of these rules on purpose, and shows that siblings go missing.
  *
- * Deletes: a delete creates a tombstone, which is a version like any other. Without the tombstone, replicas could not
- * tell that the old value was replaced.
+ * Deletes: a delete creates a tombstone, which is a version like any other. Without it, replicas could not tell that
+ * the old value was replaced.
  *
  * Retries: if a coordinator does not answer, the client sends the write to another coordinator with the same request
  * id. So one write may get two dots. Therefore each sibling carries its request id, and the object has a list of the
  * request ids of replaced writes:
  *  - Siblings with the same request id are merged into one, which has all their dots and is named by the smallest. A
- *    new write replaces this sibling if its writer has seen any of the dots. The writer may have read the sibling
- *    under one dot, while another replica knows it only under the other dot.
+ *    new write replaces this sibling if its writer has seen any of the dots, because a replica may know only one.
  *  - A sibling whose request id is in the list is a late retry of a replaced write, and is removed.
- * The list belongs to the object, not to the sibling that replaced the writes. That sibling may itself be replaced
- * before it has reached all replicas, and the list would be lost with it.
+ * The list belongs to the object, not to the sibling that replaced the writes, because that sibling may itself be
+ * replaced before it has reached all replicas.
  *
- * The list has a maximum length (`LIMITS.replacedRequests`), and is removed when all owners agree (`history.ts`). If a
- * retry arrives after its id was forgotten, its value becomes a sibling. So clients may see an old value again, but no
- * value is lost.
- *
- * @module
+ * The list has a maximum length (`LIMITS.replacedRequests`), and is removed when no node has an older copy of the
+ * object (`history.ts`). If a retry arrives after its id was removed from the list, its value becomes a sibling. So
+ * clients may see an old value again, but no value is lost.
  */
 
 import { crc32c } from "../runtime/crc32c.ts";
@@ -58,13 +54,13 @@ import type { Seen } from "./context.ts";
 import type { RequestId } from "./ids.ts";
 import { ALSO_BYTES, CLOCK_ENTRY_BYTES, OBJECT_BYTES, SIBLING_BYTES, TIME_BYTES } from "./layout.ts";
 import { has, newestMs, NONE, type Replaced, withWrites } from "./replaced.ts";
-import { ageOf, contentsOf, countedContents, hasTally, seenTally } from "./tally.ts";
+import { ageOf, countedVersionOf, hasTally, seenTally, versionOf } from "./tally.ts";
 
-/** One version of a key. All siblings with the same dot have the same value, on all replicas and at all times. */
+/** One version of a key. A dot identifies it: on all replicas, versions with the same dot have the same value. */
 export interface Sibling {
   /** The name of the version. If a retried write got several dots, this is the smallest. */
   readonly dot: Dot;
-  /** The other dots of the version, sorted. Present only if its write was retried and got more than one dot. */
+  /** The other names of the version, sorted. Present only if its write was retried, and was given several names. */
   readonly also?: readonly Dot[];
   /** The id of the client write that created the version. */
   readonly requestId: RequestId;
@@ -75,78 +71,60 @@ export interface Sibling {
   /** CRC-32C of `value`, as the writer calculated it; 0 for a tombstone. */
   readonly crc32c: number;
   /**
-   * The creation time of the version in milliseconds since the Unix epoch, by the wall clock of its coordinator. It is
-   * later than the creation times of all versions of the key that the coordinator knew. The time is shown to people,
-   * decides which replaced requests are forgotten first, and selects the newest value with the policy
-   * `last-write-wins`.
+   * The creation time of the version in milliseconds since the Unix epoch, by the wall clock of its coordinator, but
+   * later than all versions of the key that the coordinator knew. It is shown to people, decides which replaced
+   * requests are forgotten first, and selects the newest value with the policy `last-write-wins`.
    */
   readonly wallMs: number;
-  /**
-   * When the value expires: milliseconds since the Unix epoch, by the common clock of the members. Absent if it never
-   * does.
-   */
+  /** When the value expires, if ever: milliseconds since the Unix epoch, by the common clock of the members. */
   readonly expiresMs?: number;
   /** The media type of the value, as its writer gave it. */
   readonly contentType?: string;
-  /** When the value was written, if an older version had the same value. Earlier than `wallMs`. */
+  /** When the value was written, if it is older than this version: for example, if only the expiry time has changed. */
   readonly ageMs?: number;
-  /** The increments that count besides the value, as `tally.ts` encodes them. Absent if there are none. */
+  /** The increments that are added to the value of a counter, as `tally_codec.ts` encodes them. */
   readonly tally?: Uint8Array;
 }
 
 /** Everything that a replica knows about one key. */
 export interface StoredObject {
-  /** The version vector of the object. It covers the dots of all siblings, and of all versions known to be replaced. */
+  /** The version vector of the object. It includes all siblings, and all versions that are known to be replaced. */
   readonly clock: Clock;
   /** The versions that are not known to be replaced, sorted by dot; at least one. */
   readonly siblings: readonly Sibling[];
-  /**
-   * The client writes that are known to be replaced. If the list becomes too long, the oldest writes are removed from
-   * it.
-   */
+  /** The client writes that are known to be replaced, except for the oldest if there were too many. */
   readonly replaced: Replaced;
 }
 
-/** A client write from which {@link mint} creates a version. */
-export interface Write {
-  /** A version vector that covers the versions which the writer had seen. The write replaces these versions. */
+/** A client write from which {@link mint} creates a version. The store has never used the `dot` before. */
+export interface Write extends Pick<Sibling, "dot" | "requestId" | "crc32c" | "wallMs"> {
+  /** The versions that the writer had seen, as a version vector. The write replaces these versions. */
   readonly context: Clock;
-  /** The writer's own last write to the key. The writer has seen it, although `context` may not cover it. */
+  /** The writer's own last write to the key. The writer has seen it, although `context` may not include it. */
   readonly own?: Dot | undefined;
-  /** The increments of a counter that the writer had seen. They no longer count. */
+  /** The increments of a counter that the writer had seen. They no longer count after the write. */
   readonly tally?: Uint8Array | undefined;
   /** The value, or null to delete the key. The value is not copied. */
   readonly value: Uint8Array | null;
-  /** CRC-32C of `value`; 0 for a delete. */
-  readonly crc32c: number;
-  /** The id of the client write. All retries of the write have the same id. */
-  readonly requestId: RequestId;
-  /** See {@link Sibling.wallMs}. */
-  readonly wallMs: number;
   /** See {@link Sibling.expiresMs}. */
   readonly expiresMs?: number | undefined;
   /** See {@link Sibling.contentType}. */
   readonly contentType?: string | undefined;
   /**
-   * When the value was written, if the write only changes when an existing value expires, or deletes an expired value.
-   * Such a write never wins over a value that was set at the same time. If `value` is not null, a counter keeps its
-   * number.
+   * When the value was first written. Only for writes that change the expiry time of a value, or delete an expired one:
+   * a concurrent write then counts as newer. A new expiry time for a counter keeps its number, and ignores `value`.
    */
   readonly ageMs?: number | undefined;
   /**
-   * Whether `value` is a number to add to the present one, as decimal text. The write then replaces all versions that
-   * the replica holds, and no other version, whatever `context` is.
+   * Whether `value` is a number to add to the present one, as decimal text. The write then replaces exactly the
+   * versions that the replica holds, whatever `context` is.
    */
   readonly adds?: boolean | undefined;
-  /** The present time, by the common clock of the members. An expired counter begins at 0 again. */
+  /** The present time, by the common clock of the members. It shows whether a counter has expired. */
   readonly nowMs?: number | undefined;
-  /** The name for the new version: a dot that its actor has never used before. */
-  readonly dot: Dot;
 }
 
-/**
- * The result of {@link mint}. If the object already knew the write, `applied` is false, and the dot has not been used.
- */
+/** The result of {@link mint}. If the write changes nothing, `applied` is false, and its `dot` is not used. */
 export type MintOutcome =
   | { readonly ok: true; readonly applied: boolean; readonly object: StoredObject }
   | {
@@ -156,94 +134,91 @@ export type MintOutcome =
   };
 
 const NO_BYTES = new Uint8Array(0);
+/** The object of a key that does not exist. */
+const NOTHING: StoredObject = { clock: EMPTY_CLOCK, siblings: [], replaced: NONE };
 
 /**
- * Creates a version from a client write and adds it to `local`, the object that the replica holds. `local` is null if
- * the replica holds nothing under the key. The new version replaces the siblings that the write's context covers.
+ * Creates a version from a client write and adds it to `local`, the object that the replica holds (null if it holds
+ * none). The new version replaces the siblings that the client had seen, according to the context of the write.
  *
  * Only this function enforces the limits. It refuses a write only if the write increases the number of siblings, the
  * number of clock entries or the size of the object, and the result exceeds the limit. So clients can still make a
- * large object smaller. The error `future-dot` means that the object or the context already covers the new dot. The
- * store has then forgotten which dots it issued (FAULTS 26, Riak's kv679), and must not create further versions under
- * this actor id.
+ * large object smaller. The error `future-dot` means that the object or the context already includes the new dot. The
+ * store has then forgotten which dots it has used (FAULTS 26, Riak's kv679), and must take a new actor id.
  *
  * @example
  * ```ts
- * import { liveValues, mint } from "./object.ts";
+ * import { mint } from "./object.ts";
  * import { crc32c } from "../runtime/crc32c.ts";
- * import { assert, assertEquals } from "../runtime/testing/assert.ts";
+ * import { assert } from "../runtime/testing/assert.ts";
  *
- * const write = (text: string, n: number) => {
- *   const value = new TextEncoder().encode(text);
- *   const requestId = `${n}`.padStart(32, "0");
+ * const write = (n: number) => {
+ *   const value = Uint8Array.of(n);
  *   const dot = { actor: "a", counter: n };
- *   return { context: [], value, crc32c: crc32c(value), requestId, wallMs: 0, dot };
+ *   return { context: [], value, crc32c: crc32c(value), requestId: `${n}`.padStart(32, "0"), wallMs: 0, dot };
  * };
- * const one = mint(null, write("bar1", 1));
+ * const one = mint(null, write(1));
  * assert(one.ok);
- * const two = mint(one.object, write("bar2", 2)); // no context: concurrent
- * assert(two.ok);
- * assertEquals(liveValues(two.object).map((live) => live.crc32c), [1383588930, 1093081014]);
- * const three = mint(two.object, { ...write("conflicts_resolved", 3), context: two.object.clock });
- * assert(three.ok);
- * assertEquals(liveValues(three.object).map((live) => live.crc32c), [3289643150]);
+ * const two = mint(one.object, write(2)); // no context: concurrent
+ * assert(two.ok && two.object.siblings.length === 2);
+ * const three = mint(two.object, { ...write(3), context: two.object.clock });
+ * assert(three.ok && three.object.siblings.length === 1);
  * ```
  */
 export function mint(local: StoredObject | null, write: Write): MintOutcome {
-  const clock = local === null ? EMPTY_CLOCK : local.clock;
-  const siblings = local === null ? [] : local.siblings;
-  if (local !== null && knows(local, write.requestId)) return { ok: true, applied: false, object: local };
+  const { clock, siblings, replaced } = local ?? NOTHING;
   const { dot } = write;
-  // A change of a counter keeps the increments that it replaces. So it must not replace versions that are not held
-  // here.
+  if (local !== null && knows(local, write.requestId)) return { ok: true, applied: false, object: local };
+  // The new version of a counter includes the increments of all versions that it replaces. So it can only replace
+  // versions that this replica holds, even if the client has seen others.
   const isCount = write.adds ||
     write.ageMs !== undefined && write.value !== null && siblings.some(hasTally);
   const { context, own }: Pick<Write, "context" | "own"> = isCount ? { context: clock } : write;
+  const seen: Seen = own === undefined ? { clock: context } : { clock: context, own };
   if (covers(clock, dot) || covers(context, dot)) {
-    const message = `dot ${dot.counter} of actor ${dot.actor} is not new to this key`;
+    const message = `the store has used the version number ${dot.counter} of actor ${dot.actor} before`;
     return { ok: false, code: "future-dot", message };
   }
-  const isSeen = (sibling: Sibling) => hasSeen({ clock: context, ...(own && { own }) }, sibling);
-  const gone = siblings.filter(isSeen);
-  const kept = siblings.filter((sibling) => !isSeen(sibling));
+  const gone = siblings.filter((sibling) => hasSeen(seen, sibling));
   const wallMs = Math.min(
     Number.MAX_SAFE_INTEGER,
     Math.max(0, Math.trunc(write.wallMs), 1 + newestOf(local)),
   );
-  const contents = isCount
-    ? countedContents(siblings, write, wallMs)
-    : contentsOf(write, seenTally(gone, wallMs, write.tally), wallMs);
-  if (contents === "gone") return { ok: true, applied: false, object: local! };
-  if (contents === "not-a-number") {
+  const version = isCount
+    ? countedVersionOf(siblings, write, wallMs)
+    : versionOf(write, seenTally(gone, wallMs, write.tally), wallMs);
+  if (version === "gone") return { ok: true, applied: false, object: local! };
+  if (version === "not-a-number") {
     const message = "the value is not a number, or the sum would be too large";
-    return { ok: false, code: contents, message };
+    return { ok: false, code: version, message };
   }
-  const fresh: Sibling = { dot, requestId: write.requestId, wallMs, ...contents };
   const object: StoredObject = {
     clock: withDot(join(clock, context), dot),
-    siblings: kept.length === 0 ? [fresh] : [...kept, fresh].sort((a, b) => compareDots(a.dot, b.dot)),
-    replaced: withWrites(local?.replaced ?? NONE, gone),
+    siblings: gone.length === siblings.length
+      ? [version]
+      : [...siblings.filter((one) => !gone.includes(one)), version].sort((a, b) => compareDots(a.dot, b.dot)),
+    replaced: withWrites(replaced, gone),
   };
-  return limitExceeded(local, object, write.value === null) ?? { ok: true, applied: true, object };
+  return limitExceeded(local ?? NOTHING, object, write.value === null) ?? { ok: true, applied: true, object };
 }
 
-/** All dots of a sibling: the dot that names it, and the other dots that it got if its write was retried. */
+/** All names (dots) of a sibling. It has several if its write was retried. */
 export function dotsOf({ dot, also }: Sibling): readonly Dot[] {
   return also === undefined ? [dot] : [dot, ...also];
 }
 
-/** Whether the clock covers at least one dot of the sibling. */
+/** Whether the clock includes the sibling, under any of its names (dots). */
 export function coversAny(clock: Clock, { dot, also }: Sibling): boolean {
   return covers(clock, dot) || also !== undefined && also.some((other) => covers(clock, other));
 }
 
-/** Whether a client has seen this sibling. It is enough if the client has seen one of the sibling's dots. */
+/** Whether a client has seen this sibling, under any of its names (dots). */
 export function hasSeen({ clock, own }: Seen, sibling: Sibling): boolean {
   return coversAny(clock, sibling) ||
     own !== undefined && dotsOf(sibling).some((dot) => compareDots(dot, own) === 0);
 }
 
-/** Returns what a client has seen that has read this object. */
+/** Returns what a client has seen after it has read this object. */
 export function seenIn({ clock, siblings }: StoredObject): Seen {
   const tally = seenTally(siblings, 0);
   return tally === undefined ? { clock } : { clock, tally };
@@ -256,53 +231,41 @@ export function seenAfter(object: StoredObject, before: Seen, requestId: Request
   return object.siblings.length === 1 ? seenIn(object) : { ...before, own: written.dot };
 }
 
-/** Returns the object without its values, for readers that need only the versions. Each sibling becomes a tombstone. */
+/** Returns the object with a tombstone in place of each value, for readers that need only the versions. */
 export function withoutValues(object: StoredObject): StoredObject {
-  const siblings = object.siblings.map((sibling) => ({
-    ...sibling,
-    tombstone: true,
-    value: NO_BYTES,
-    crc32c: 0,
-  }));
+  const siblings = object.siblings.map((one) => ({ ...one, tombstone: true, value: NO_BYTES, crc32c: 0 }));
   return { ...object, siblings };
 }
 
-/** Whether the object knows this client write, as a sibling or in the list of replaced writes. */
+/** Whether the object contains this client write, as a sibling or in the list of replaced writes. */
 export function knows({ siblings, replaced }: StoredObject, requestId: RequestId): boolean {
-  return siblings.some((sibling) => sibling.requestId === requestId) || has(replaced, requestId);
+  for (const sibling of siblings) if (sibling.requestId === requestId) return true;
+  return has(replaced, requestId);
 }
 
-/**
- * The creation time of the newest version that the object knows, including replaced versions. -1 if there is no object.
- */
+/** The creation time of the newest version that the object knows, even if it was replaced. -1 if there is no object. */
 function newestOf(local: StoredObject | null): number {
   if (local === null) return -1;
-  return local.siblings.reduce((newest, { wallMs }) => Math.max(newest, wallMs), newestMs(local.replaced));
+  let newest = newestMs(local.replaced);
+  for (const { wallMs } of local.siblings) newest = Math.max(newest, wallMs);
+  return newest;
 }
 
-/**
- * Checks the limits for a write that changes the object from `before` to `after`. Returns an error if the write
- * increases the number of siblings, the number of clock entries or the size, and the result exceeds the limit;
- * otherwise null. Deletes may exceed the limit on bytes, so that a client can make room. Tombstones count as siblings.
- */
-function limitExceeded(
-  before: StoredObject | null,
-  after: StoredObject,
-  isDelete: boolean,
-): MintOutcome | null {
+/** Checks the limits: see {@link mint}. Deletes may exceed the limit on bytes, so that a client can make room. */
+function limitExceeded(before: StoredObject, after: StoredObject, isDelete: boolean): MintOutcome | null {
   const siblings = after.siblings.length;
-  if (siblings > LIMITS.siblings && siblings > (before?.siblings.length ?? 0)) {
+  if (siblings > LIMITS.siblings && siblings > before.siblings.length) {
     const message =
       `the key has its limit of ${LIMITS.siblings} siblings: read it, and write with its context`;
     return { ok: false, code: "too-many-siblings", message };
   }
   const entries = after.clock.length;
-  if (entries > LIMITS.newClockEntries && entries > (before?.clock.length ?? 0)) {
+  if (entries > LIMITS.newClockEntries && entries > before.clock.length) {
     const message = `the version vector would have ${entries} entries, over ${LIMITS.newClockEntries}`;
     return { ok: false, code: "too-large", message };
   }
   const size = sizeBytes(after);
-  if (!isDelete && size > LIMITS.objectBytes && size > (before === null ? 0 : sizeBytes(before))) {
+  if (!isDelete && size > LIMITS.objectBytes && size > sizeBytes(before)) {
     const message = `the key's siblings would take ${size} bytes together, over ${LIMITS.objectBytes}`;
     return { ok: false, code: "too-large", message };
   }
@@ -316,8 +279,8 @@ export interface SiblingValue {
   /** See {@link Sibling.crc32c}. */
   readonly crc32c: number;
   /**
-   * When the value was written, in milliseconds since the Unix epoch, by the wall clock of its coordinator. Later
-   * changes of the time at which it expires do not count.
+   * When the value was written, in milliseconds since the Unix epoch, by the wall clock of its coordinator. It stays
+   * the same if a client later changes only the time at which the value expires.
    */
   readonly writtenMs: number;
   /** See {@link Sibling.expiresMs}. */
@@ -338,11 +301,6 @@ export function valueOf(sibling: Sibling): SiblingValue {
   };
 }
 
-/** The values of all siblings except tombstones, in the order of their dots. */
-export function liveValues({ siblings }: StoredObject): SiblingValue[] {
-  return siblings.filter(({ tombstone }) => !tombstone).map(valueOf);
-}
-
 /** Whether a text can be the content type of a value: 1 to 255 printable characters of ASCII. */
 export function isContentType(text: string): boolean {
   return /^[ -~]{1,255}$/.test(text);
@@ -350,7 +308,8 @@ export function isContentType(text: string): boolean {
 
 /** Whether every value still matches the CRC-32C that its writer calculated. */
 export function verifyValues(object: StoredObject): boolean {
-  return object.siblings.every((sibling) => crc32c(sibling.value) === sibling.crc32c);
+  for (const sibling of object.siblings) if (crc32c(sibling.value) !== sibling.crc32c) return false;
+  return true;
 }
 
 /** The size of the object's encoding (`codec.ts`) in bytes. */

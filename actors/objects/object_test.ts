@@ -7,10 +7,9 @@
 import { assert, assertEquals, assertStrictEquals } from "../runtime/testing/assert.ts";
 import { crc32c } from "../runtime/crc32c.ts";
 import { LIMITS } from "../runtime/limits.ts";
-import { clockOf, type Dot, EMPTY_CLOCK, withDot } from "./clock.ts";
+import { type Dot, EMPTY_CLOCK, withDot } from "./clock.ts";
 import {
   knows,
-  liveValues,
   mint,
   seenAfter,
   type StoredObject,
@@ -20,6 +19,7 @@ import {
 } from "./object.ts";
 import { includes, merge } from "./merge.ts";
 import { has, NONE, withWrites } from "./replaced.ts";
+import { clockOf, liveValues } from "./testing/objects.ts";
 
 const A = "a".repeat(32);
 const B = "b".repeat(32);
@@ -122,7 +122,7 @@ Deno.test("FAULTS 32: two writes with the same context through one coordinator b
   assert(verifyValues(three));
 });
 
-Deno.test("FAULTS 26: a write is refused if the object or the context already covers its new dot", () => {
+Deno.test("FAULTS 26: a write is refused if the object or the context already contains its new version id (dot)", () => {
   const five = minted(null, write(1, at(A, 5)));
   for (const dot of [at(A, 5), at(A, 4)]) {
     const refused = mint(five, write(2, dot));
@@ -165,7 +165,7 @@ Deno.test("limits: a write is refused if it makes an object too large, unless th
   assertEquals(liveValues(minted(over, write(5, at(B, 2), { value: null, context: over.clock }))), []);
 });
 
-Deno.test("limits: a write is refused if it makes the version clock of an object too long", () => {
+Deno.test("limits: a write is refused if it makes the version vector of an object too long", () => {
   const actors = Array.from({ length: LIMITS.newClockEntries }, (_, n) => at(`${n}`.padStart(32, "0"), 1));
   const refused = mint(null, write(1, at(A, 1), { context: actors }));
   assert(!refused.ok && refused.code === "too-large");
@@ -176,7 +176,7 @@ Deno.test("limits: a write is refused if it makes the version clock of an object
   assertEquals(minted(over, write(4, at(B, 2))).siblings.length, 3);
 });
 
-Deno.test("mint: the time at which a value expires is stored in whole milliseconds, and returned to readers", () => {
+Deno.test("new version: the time at which a value expires is stored in whole milliseconds, and returned to readers", () => {
   const expiryOf = (expiresMs: number) =>
     liveValues(minted(null, write(1, at(A, 1), { expiresMs })))[0]!.expiresMs;
   assertEquals([5.7, 0, -3].map(expiryOf), [5, 0, 0]);
@@ -191,7 +191,7 @@ Deno.test("object: verifyValues() detects a value that does not match its checks
   assert(!verifyValues({ ...one, siblings: [{ ...sibling!, value: new TextEncoder().encode("baz1") }] }));
 });
 
-Deno.test("mint: a client's next write replaces its own last write, but no sibling that it has not read", () => {
+Deno.test("new version: a client's next write replaces its own last write, but no sibling that it has not read", () => {
   const write = (n: number, own?: Dot): Write => ({
     ...{ context: EMPTY_CLOCK, value: Uint8Array.of(n), crc32c: crc32c(Uint8Array.of(n)), wallMs: n },
     ...{ requestId: `${n}`.padStart(32, "0"), dot: { actor: "a", counter: n }, ...(own && { own }) },
@@ -238,7 +238,7 @@ Deno.test("merge: a write is not lost if the context of its retry already contai
   }
 });
 
-Deno.test("merge: the siblings of both sides are sorted by their dots", () => {
+Deno.test("merge: the siblings of both objects are sorted by their version ids (dots)", () => {
   const one = minted(minted(null, write(1, at(A, 1))), write(2, at(C, 1)));
   const other = minted(null, write(3, at(B, 1)));
   for (const merged of [merge(one, other), merge(other, one)]) {
@@ -246,7 +246,7 @@ Deno.test("merge: the siblings of both sides are sorted by their dots", () => {
   }
 });
 
-Deno.test("merge: a write that was stored under several dots becomes one sibling", () => {
+Deno.test("merge: a write that was stored under several version ids (dots) becomes one sibling", () => {
   const retried = minted(null, write(1, at(A, 1), { wallMs: 70 }));
   const here = minted(minted(null, write(1, at(C, 1), { wallMs: 30 })), write(2, at(B, 1)));
   const third = minted(null, write(1, at(C, 9), { wallMs: 50 }));
@@ -272,7 +272,7 @@ Deno.test("merge: a write that was stored under several dots becomes one sibling
   }
 });
 
-Deno.test("merge: if two writes have the same request ids, too many siblings are kept, and not too few", () => {
+Deno.test("merge: if each of two siblings is a retry of a write that the other one has replaced, both are kept", () => {
   const inTurn = (actor: string, ...requests: number[]) =>
     requests.reduce<StoredObject | null>((object, n, i) => {
       return minted(object, write(n, at(actor, 1 + i), { context: object?.clock ?? EMPTY_CLOCK }));
@@ -294,7 +294,7 @@ Deno.test("includes: the result is false if a merge would add clock entries or r
   assertEquals([dotsOf(merge(full, less)), includes(full, less)], [["a1"], false]);
 });
 
-Deno.test("merge: the result remembers every replaced write that one of the two sides remembers", () => {
+Deno.test("merge: the result remembers every replaced write that one of the two objects remembers", () => {
   const knownOf = (object: StoredObject) => [1, 2, 3, 4].filter((n) => has(object.replaced, request(n)));
   // On each of two replicas a different write was replaced. Both now hold the same sibling and the same clock.
   const first = minted(null, write(1, at(A, 1)));

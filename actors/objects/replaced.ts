@@ -2,11 +2,10 @@
  * An object has a list of the client writes that newer writes have replaced. A late retry of a replaced write may reach
  * another coordinator. The list shows that the retry is not a new write (`object.ts`, "Retries").
  *
- * The list has a maximum length. If it becomes too long, the oldest entries are removed, and all replicas remove the
- * same ones. A list holds the largest `LIMITS.replacedRequests` elements of a set, ordered by creation time, then by
- * id. The largest elements of a union do not depend on the order in which the union was made. So lists can be merged
- * like clocks: the merge is commutative, associative and idempotent (Shapiro, Preguiça, Baquero, Zawirski 2011,
- * "Conflict-Free Replicated Data Types", section 2.3).
+ * The list keeps the `LIMITS.replacedRequests` newest entries, ordered by creation time, then by id. The largest
+ * elements of a union do not depend on the order in which the union was made. So lists can be merged like clocks: the
+ * merge is commutative, associative and idempotent (Shapiro, Preguiça, Baquero, Zawirski 2011, "Conflict-Free
+ * Replicated Data Types", section 2.3).
  *
  * A list has the same bytes in memory as on the disk, so it need not be converted for each request. An entry has 15
  * bytes: the time (7), and a hash of the request id (8). The entries are sorted by their bytes.
@@ -14,76 +13,68 @@
  * The hash consists of two Murmur3 hashes. Two request ids of the same client differ only in their last four bytes, and
  * such ids always have different hashes. Two ids of different clients have the same hash once in 2^64 pairs. Then the
  * later write would be mistaken for a retry.
- *
- * @module
  */
 
 import { LIMITS } from "../runtime/limits.ts";
 import { murmur3 } from "../runtime/murmur3.ts";
-import { equalBytes, putU32, u32At } from "../runtime/bytes.ts";
+import { equalBytes, putBytes, putU32, u32At } from "../runtime/bytes.ts";
+import { Slab } from "../runtime/slab.ts";
 import { ID_BYTES, putId } from "./layout.ts";
 import type { RequestId } from "./ids.ts";
+import type { Sibling } from "./object.ts";
 
 /** The encoded list of replaced writes. Its bytes must not be changed. */
 export type Replaced = Uint8Array;
 
 /** A client write that was replaced. */
-export interface ReplacedWrite {
-  readonly requestId: RequestId;
-  /** The time at which the write created its version: see `Sibling.wallMs`. */
-  readonly wallMs: number;
-}
+export type ReplacedWrite = Pick<Sibling, "requestId" | "wallMs">;
 
-/** Bytes of the time in an entry. */
-const TIME_BYTES = 7;
-/** Bytes of the hashed request id in an entry. */
+/** Bytes of the creation time in an entry of the list. */
+export const TIME_BYTES = 7;
 const HASH_BYTES = 8;
-/** Bytes of an entry. */
 export const ENTRY_BYTES: number = TIME_BYTES + HASH_BYTES;
 const MOST_BYTES = LIMITS.replacedRequests * ENTRY_BYTES;
+const slab = new Slab(16 * 1024, 2 * MOST_BYTES);
 
-/** The empty list. */
 export const NONE: Replaced = new Uint8Array(0);
 
 /**
- * Adds writes to a list. If the list becomes too long, the oldest entries are removed.
+ * Adds writes to a list of replaced writes. If the list becomes too long, the oldest entries are removed.
  *
  * @example
  * ```ts
- * import { has, NONE, withWrites } from "./replaced.ts";
- * import { assert, assertEquals } from "../runtime/testing/assert.ts";
+ * import { NONE, withWrites } from "./replaced.ts";
+ * import { assertEquals } from "@std/assert";
  *
- * const requestId = "0f".repeat(16);
- * const list = withWrites(NONE, [{ requestId, wallMs: 1 }]);
- * assert(has(list, requestId) && !has(NONE, requestId));
+ * const list = withWrites(NONE, [{ requestId: "0f".repeat(16), wallMs: 1 }]);
  * assertEquals(list.toHex(), "00000000000001" + "a1e4115d68893e9b");
  * ```
  */
 export function withWrites(list: Replaced, writes: readonly ReplacedWrite[]): Replaced {
   let all = list;
   for (const { requestId, wallMs } of writes) {
-    const entry = new Uint8Array(ENTRY_BYTES);
+    const entry = slab.take(ENTRY_BYTES);
     putU32(entry, 0, wallMs / 0x100_0000);
     putU32(entry, TIME_BYTES - 4, wallMs);
-    entry.set(hashOf(requestId), TIME_BYTES);
+    putBytes(entry, TIME_BYTES, hashOf(requestId));
     if (!holds(all, entry)) all = join(all, entry);
   }
   return all;
 }
 
-/** Merges two lists. If the result is too long, the oldest entries are removed. Returns `a` if `b` adds nothing. */
+/** Merges two lists of replaced writes, and removes the oldest entries if needed. Returns `a` if `b` adds nothing. */
 export function join(a: Replaced, b: Replaced): Replaced {
   if (b.length === 0 || a === b) return a;
   if (a.length === 0) return b;
+  if (compareEntries(a, a.length - ENTRY_BYTES, b, 0) < 0) { // all entries of b are newer
+    const both = slab.take(a.length + b.length);
+    putBytes(both, putBytes(both, 0, a), b);
+    return both.length > MOST_BYTES ? both.subarray(both.length - MOST_BYTES) : both;
+  }
   // Usually one list begins with all entries of the other list, and adds newer entries.
   if (isContinued(b, a)) return a;
   if (isContinued(a, b)) return b;
-  const both = new Uint8Array(a.length + b.length);
-  if (compareEntries(a, a.length - ENTRY_BYTES, b, 0) < 0) { // the usual case: all entries of b are newer
-    both.set(a);
-    both.set(b, a.length);
-    return both.subarray(Math.max(0, both.length - MOST_BYTES));
-  }
+  const both = slab.take(a.length + b.length);
   let size = 0;
   let i = 0;
   let j = 0;
@@ -100,7 +91,7 @@ export function join(a: Replaced, b: Replaced): Replaced {
 
 /**
  * Whether the list `by` begins with all entries of `list`. If `by` has its maximum length, older entries may have been
- * removed from it. So the entries of `list` that are older than all entries of `by` are then ignored.
+ * removed from it. So entries of `list` that are older than all entries of `by` are then ignored.
  */
 function isContinued(list: Replaced, by: Replaced): boolean {
   let from = 0;
@@ -111,10 +102,7 @@ function isContinued(list: Replaced, by: Replaced): boolean {
   return sizeBytes <= by.length && equalBytes(list.subarray(from), by.subarray(0, sizeBytes));
 }
 
-/**
- * Whether the list has this entry. Searches from the end, because lists are sorted by time and the entry is usually
- * new.
- */
+/** Whether the list has this entry. Searches from the end, because the entry is usually new. */
 function holds(list: Replaced, entry: Replaced): boolean {
   for (let at = list.length - ENTRY_BYTES; at >= 0; at -= ENTRY_BYTES) {
     const order = compareEntries(list, at, entry, 0);
@@ -123,7 +111,7 @@ function holds(list: Replaced, entry: Replaced): boolean {
   return false;
 }
 
-/** Whether the write with this id is in the list. */
+/** Whether the write with this id is in the list of replaced writes. */
 export function has(list: Replaced, requestId: RequestId): boolean {
   if (list.length === 0) return false;
   const sought = hashOf(requestId);
@@ -135,17 +123,17 @@ export function has(list: Replaced, requestId: RequestId): boolean {
   return false;
 }
 
-/** The creation time of the newest write in the list; 0 for an empty list. */
+/** The creation time of the newest write in a list of replaced writes; 0 for an empty list. */
 export function newestMs(list: Replaced): number {
   const at = list.length - ENTRY_BYTES;
   return at < 0 ? 0 : u32At(list, at) * 0x100_0000 + (u32At(list, at + TIME_BYTES - 4) & 0xff_ffff);
 }
 
-/** Returns why these bytes are not a valid list; null if they are valid. */
-export function faultOf(list: Uint8Array): string | null {
-  if (list.length > MOST_BYTES) return `over ${LIMITS.replacedRequests} replaced requests`;
-  for (let at = ENTRY_BYTES; at < list.length; at += ENTRY_BYTES) {
-    if (compareEntries(list, at - ENTRY_BYTES, list, at) >= 0) return "replaced requests out of order";
+/** Checks the list in the bytes from `start` to `end` - 1. Returns what is wrong; null if the list is valid. */
+export function faultOf(bytes: Uint8Array, start = 0, end: number = bytes.length): string | null {
+  if (end - start > MOST_BYTES) return `over ${LIMITS.replacedRequests} replaced requests`;
+  for (let at = start + ENTRY_BYTES; at < end; at += ENTRY_BYTES) {
+    if (compareEntries(bytes, at - ENTRY_BYTES, bytes, at) >= 0) return "replaced requests out of order";
   }
   return null;
 }
@@ -161,9 +149,7 @@ function hashOf(requestId: RequestId): Uint8Array {
 }
 
 function compareEntries(a: Replaced, i: number, b: Replaced, j: number): number {
-  const sooner = u32At(a, i) - u32At(b, j) || u32At(a, i + TIME_BYTES - 4) - u32At(b, j + TIME_BYTES - 4);
-  if (sooner !== 0) return sooner;
-  for (let n = TIME_BYTES; n < ENTRY_BYTES; n++) {
+  for (let n = 0; n < ENTRY_BYTES; n++) {
     const difference = a[i + n]! - b[j + n]!;
     if (difference !== 0) return difference;
   }

@@ -52,7 +52,7 @@ Deno.test("replaced: a joined list has the newest replaced writes, in whatever o
   }));
 });
 
-Deno.test("replaced: newestMs() of a list with one write, and of an empty list", () => {
+Deno.test("replaced: newestMs() returns the time of the newest write in a list, and 0 for an empty list", () => {
   assertEquals([newestMs(withWrites(NONE, [{ requestId: idOf(1), wallMs: 7 }])), newestMs(NONE)], [7, 0]);
 });
 

@@ -5,10 +5,8 @@
  * (`client.items`). Each item is an object of its own, so that a change of one item does not write the others. All
  * items of a key are in the key's partition, one after the other and in the order of their bytes.
  *
- * The key of an item begins with the bytes ff 01, and no other key does: a client's key that begins with ff 00 or ff 01
- * gets another byte. `storage/FORMAT.md`, "Keys", has the layout.
- *
- * @module
+ * The key of an item begins with the bytes ff 01, and no other key does: if a client's key begins with ff 00 or ff 01,
+ * a byte 00 is inserted after the ff. `storage/FORMAT.md`, "Keys", has the layout.
  */
 
 import { concatBytes } from "../runtime/bytes.ts";
@@ -31,7 +29,7 @@ export type ItemType = keyof typeof ITEM_TYPES;
 const SPECIAL = 0xff;
 const ESCAPE = 0;
 const ITEM = 1;
-/** In the key of an item, the parent ends with the bytes 00 01. A byte 00 in the parent is followed by ff. */
+/** In the key of an item, 00 01 marks the end of the parent's key. A byte 00 in the parent's key becomes 00 ff. */
 const END = 1;
 
 /** A stored key, as clients know it. */
@@ -67,7 +65,7 @@ export function itemKeyOf(parent: Uint8Array, type: number, item: Uint8Array): U
   return concatBytes(itemsPrefixOf(parent), Uint8Array.of(0, END, type), item);
 }
 
-/** Returns the bytes with which the keys of all items begin whose parent begins with `prefix`. */
+/** Returns the bytes with which the stored key of an item begins if its parent's key begins with `prefix`. */
 export function itemsPrefixOf(prefix: Uint8Array): Uint8Array {
   const zeros = prefix.reduce((count, byte) => byte === 0 ? count + 1 : count, 0);
   const stored = new Uint8Array(2 + prefix.length + zeros);
@@ -108,7 +106,7 @@ export function isItemKey(stored: Uint8Array): boolean {
   return stored[0] === SPECIAL && stored[1] === ITEM;
 }
 
-/** Returns the client's key that decides about the partition of a stored key, and about the rights of users. */
+/** Returns the client's key that a stored key belongs to. The partition and the access rights depend on this key. */
 export function clientKeyOf(stored: Uint8Array): Uint8Array {
   return stored[0] === SPECIAL ? readStoredKey(stored)?.key ?? stored : stored;
 }

@@ -15,7 +15,7 @@ type Item = { readonly parent: Uint8Array; readonly type: number; readonly name:
 
 const storedItem = ({ parent, type, name }: Item) => itemKeyOf(parent, type, name);
 
-Deno.test("stored key: every key and every item has a stored key of its own, which can be read back", () => {
+Deno.test("stored key: every key, and every item of a Redis collection, has a stored key of its own, which can be decoded", () => {
   fc.assert(fc.property(key, key, item, item, (a, b, one, other) => {
     assertEquals(readStoredKey(storedKeyOf(a)), { key: a });
     assertEquals(readStoredKey(storedItem(one)), {
@@ -31,7 +31,7 @@ Deno.test("stored key: every key and every item has a stored key of its own, whi
   }));
 });
 
-Deno.test("stored key: keys keep their order, and items are sorted by parent, then by type, then by name", () => {
+Deno.test("stored key: keys keep their order, and items of collections are sorted by the collection's key, then by type and name", () => {
   fc.assert(fc.property(key, key, item, item, (a, b, one, other) => {
     assertEquals(Math.sign(compareBytes(storedKeyOf(a), storedKeyOf(b))), Math.sign(compareBytes(a, b)));
     const order = compareBytes(one.parent, other.parent) || one.type - other.type ||
@@ -40,19 +40,19 @@ Deno.test("stored key: keys keep their order, and items are sorted by parent, th
   }));
 });
 
-Deno.test("stored key: the items of all keys with a prefix, and of no others, begin with the same bytes", () => {
+Deno.test("stored key: if the keys of collections have a common prefix, their stored items begin with the same bytes, and no others do", () => {
   fc.assert(fc.property(bytesOf(0), item, (prefix, one) => {
     const begins = (bytes: Uint8Array, by: Uint8Array) => equalBytes(bytes.subarray(0, by.length), by);
     assertEquals(begins(storedItem(one), itemsPrefixOf(prefix)), begins(one.parent, prefix));
   }));
 });
 
-Deno.test("stored key: the longest keys and items fit the limit", () => {
+Deno.test("stored key: the longest keys and the longest items of collections fit the limit", () => {
   const most = new Uint8Array(LIMITS.keyBytes);
   assertEquals(itemKeyOf(most, 3, most).length, LIMITS.storedKeyBytes);
 });
 
-Deno.test("stored key: invalid keys are not read", () => {
+Deno.test("stored key: the decoder refuses invalid keys", () => {
   const invalid = [[255, 0], [255, 0, 2], [255, 1], [255, 1, 7], [255, 1, 7, 0], [255, 1, 7, 0, 1], [
     255,
     1,

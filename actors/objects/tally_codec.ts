@@ -1,9 +1,4 @@
-/**
- * Encodes tallies: the increments behind a counter. `tally.ts` explains them, and `storage/FORMAT.md`, "Tally", has the
- * layout.
- *
- * @module
- */
+/** Encodes tallies, the increments behind a counter (`tally.ts`). `storage/FORMAT.md`, "Tally", has the layout. */
 
 import { ByteReader, LayoutError, readWhole } from "../runtime/byte_reader.ts";
 import { encodeUtf8, putU16, putU64 } from "../runtime/bytes.ts";
@@ -12,34 +7,33 @@ import { isDecimal } from "./decimal.ts";
 import type { ActorId } from "./ids.ts";
 import { ID_BYTES, putId, TIME_BYTES } from "./layout.ts";
 
-/** The increments of one actor. Sums are decimal numbers. */
+/** The increments that a store has made under one actor id. Sums are decimal numbers. */
 export interface TallyEntry {
   readonly actor: ActorId;
-  /** The counter of the actor's last increment. */
+  /** The number of the version that the actor's last increment created (`Dot.counter`). */
   readonly counter: number;
-  /** The sum of the actor's increments up to `counter`. */
+  /** The sum of the actor's increments up to version `counter`. */
   readonly total: string;
-  /** Increments up to this counter do not count any more, because a set or delete has seen them. */
+  /** Increments up to this version number no longer count, because a client saw them before it set the counter. */
   readonly seenCounter: number;
-  /** The sum of the actor's increments up to `seenCounter`. */
+  /** The sum of the actor's increments up to version `seenCounter`. */
   readonly seenTotal: string;
 }
 
-/** The increments behind a value. */
+/** The increments that are added to the value of a counter. */
 export interface Tally {
   /**
-   * When the value was set, or the time at which it expires was changed. Increments copy the value, and also the time
-   * at which it expires. This field tells which copy is up to date.
+   * When a client last set the value, or changed the time at which it expires. Each increment copies the value and its
+   * expiry time to a new version. If copies differ, the one with the latest `changedMs` is up to date.
    */
   readonly changedMs: number;
   /** One entry for each actor, sorted by actor id; at least one. */
   readonly entries: readonly TallyEntry[];
 }
 
-/** Bytes of an entry without the digits of its sums. */
+/** Bytes of an actor's entry without the digits of its two sums. */
 const ENTRY_BYTES = ID_BYTES + 2 * (8 + 2);
 
-/** Encodes a tally. */
 export function encodeTally({ changedMs, entries }: Tally): Uint8Array {
   const digits = entries.reduce((sum, { total, seenTotal }) => sum + total.length + seenTotal.length, 0);
   const bytes = new Uint8Array(TIME_BYTES + ENTRY_BYTES * entries.length + digits);
@@ -57,12 +51,12 @@ function putSum(bytes: Uint8Array, at: number, sum: string): number {
   return at + 2 + digits.length;
 }
 
-/** Decodes the tally of a sibling. The codec of objects has checked it already. */
+/** Decodes a sibling's list of counter increments. The bytes must be valid: see {@link isTally}. */
 export function decodeTally(bytes: Uint8Array): Tally {
   return readTally(new ByteReader(bytes));
 }
 
-/** Whether these bytes are a valid tally. */
+/** Whether these bytes are a valid list of counter increments. */
 export function isTally(bytes: Uint8Array): boolean {
   return readWhole(bytes, readTally) !== null;
 }
@@ -73,13 +67,9 @@ function readTally(reader: ByteReader): Tally {
   let last = "";
   do {
     const actor = reader.hex(ID_BYTES);
-    const [counter, total, seenCounter, seenTotal] = [
-      reader.u64(),
-      readSum(reader),
-      reader.u64(),
-      readSum(reader),
-    ];
-    if (actor <= last || !isCounter(counter) || seenCounter > counter) throw new LayoutError("a wrong entry");
+    const [counter, total] = [reader.u64(), readSum(reader)];
+    const [seenCounter, seenTotal] = [reader.u64(), readSum(reader)];
+    if (actor <= last || !isCounter(counter) || seenCounter > counter) throw new LayoutError("a bad counter");
     entries.push({ actor, counter, total, seenCounter, seenTotal });
     last = actor;
   } while (reader.left > 0);
@@ -88,6 +78,6 @@ function readTally(reader: ByteReader): Tally {
 
 function readSum(reader: ByteReader): string {
   const sum = reader.name();
-  if (!isDecimal(sum)) throw new LayoutError("a sum that is not a number");
+  if (!isDecimal(sum)) throw new LayoutError("a counter has increments whose sum is not a number");
   return sum;
 }

@@ -362,7 +362,7 @@ const PLANTED: Record<string, Partial<Core>> = {
       }
     ),
   },
-  "a store that has lost its disk goes on under its old actor id": { actorAfterWipe: () => "" },
+  "a store that has lost its data continues with its old actor id": { actorAfterWipe: () => "" },
   "the increments that are added up are not marked as seen": {
     withoutHistory(object) {
       const short = withoutHistory(object);
@@ -375,7 +375,7 @@ const PLANTED: Record<string, Partial<Core>> = {
       return { ...short!, siblings: [{ ...short!.siblings[0]!, tally }] };
     },
   },
-  "the tally is removed in one step": {
+  "the sums of all increments are removed in one step": {
     withoutHistory: (object) => {
       const short = withoutHistory(object);
       return short && withoutHistory(short);
@@ -384,16 +384,16 @@ const PLANTED: Record<string, Partial<Core>> = {
 };
 
 for (const [bug, core] of Object.entries(PLANTED)) {
-  Deno.test(`tally: planted bug: ${bug}; the test detects it`, () => {
+  Deno.test(`counter: planted bug: ${bug}; the test detects it`, () => {
     assert(found(core));
   });
 }
 
-Deno.test("tally: a reader gets the youngest value, plus all increments that no set or delete had seen", () => {
+Deno.test("counter: a reader gets the newest value that was set, plus all increments that no set or delete had seen", () => {
   fc.assert(rightNumbers(CORE), { numRuns: 500 });
 });
 
-Deno.test("tally: an increment of an expired counter stays if another node deletes the counter at the same time", () => {
+Deno.test("counter: an increment of an expired counter stays if another node deletes the counter at the same time", () => {
   const world = new World(CORE);
   const steps: Step[] = [
     { kind: "set", at: 0, value: "100", ttlMs: 5 },

@@ -1,7 +1,7 @@
 /**
- * Joining a cluster, on the side of the member that is asked. It plans the next ring and puts it to the vote
- * (`actors/ring_manager/commit.ts`). If no member holds data, a single vote is enough, for which every member must
- * promise to refuse client writes. Otherwise the vote starts a change in which partitions move
+ * Joining a cluster, on the side of the member that a new node asks. This member plans the next ring, and the members
+ * vote on it (`actors/ring_manager/commit.ts`). If no member holds data, this vote completes the join, and all members
+ * refuse client writes until it has ended. Otherwise the vote starts a change in which partitions move
  * (`actors/ring_manager/moves.ts`).
  */
 
@@ -14,7 +14,7 @@ import { AFTER_YOU, ASK, goesFirst, isCandidate, type Operator, type OperatorOpt
 import type { Refusal } from "../ring_manager/protocol.ts";
 import type { AdmitOutcome, Candidate } from "./protocol.ts";
 
-/** Succeeds at once if the candidate is a member already. */
+/** Admits a node to this cluster. Succeeds at once if the node is a member already. */
 export async function admit(self: Operator, candidate: Candidate): Promise<AdmitOutcome> {
   const { options, candidacy } = self;
   const { member: { id: node }, isFirst } = candidate;
@@ -22,9 +22,8 @@ export async function admit(self: Operator, candidate: Candidate): Promise<Admit
   if (candidacy.misplaced !== null) return refusal("misplaced", candidacy.misplaced.message);
   if (isCandidate(candidacy)) {
     const { claim, inDoubtWith } = candidacy;
-    if (
-      claim !== null && inDoubtWith === null && isFirst !== undefined && goesFirst({ node, isFirst }, claim)
-    ) {
+    const haveBothClaims = claim !== null && isFirst !== undefined;
+    if (haveBothClaims && inDoubtWith === null && goesFirst({ node, isFirst }, claim)) {
       candidacy.hasGivenWay = true;
       return refusal(AFTER_YOU, "the asked node is looking for a cluster, too, and will join this node");
     }
@@ -41,16 +40,15 @@ export async function admit(self: Operator, candidate: Candidate): Promise<Admit
 async function letIn(self: Operator, candidate: Candidate): Promise<AdmitOutcome> {
   const { conflicts, collection, addresses } = self.options;
   const { member, replaces = null } = candidate;
-  // The ring may already contain the candidate's id with another address. If the member at that address is down, it is
-  // the candidate itself, which has moved. If it is alive, the candidate has a copy of its data directory.
+  // The ring may already list the candidate's id with another address. If no node with this id is alive, the candidate
+  // is that member, and has moved. Otherwise the candidate has a copy of the member's data directory.
   const mayHaveMoved = await isAway(self, member.id);
   const isDone = ({ members, change }: Ring) =>
     members.some((one) => one.id === member.id && (mayHaveMoved || addresses.of(one) === member.address)) &&
     (change === null || change.joining !== member.id || replaces === null || change.leaving === replaces);
   const isGone = replaces !== null && await isAway(self, replaces);
-  const store = self.context.ref<ReplicaStoreProtocol>("replica_store");
-  // If this node holds data, the cluster is not empty, and the other members need not be asked.
-  const { partitions } = await store.ask("weigh", {}, ASK);
+  // If this node holds data, the cluster is not empty: no need to ask whether other members hold data.
+  const { partitions } = await self.context.ref<ReplicaStoreProtocol>("replica_store").ask("weigh", {}, ASK);
   let mayBeEmpty = replaces === null && partitions.length === 0;
   const wish = asPlanned(candidate, (ring) => {
     const change: Change = replaces === null
@@ -65,16 +63,17 @@ async function letIn(self: Operator, candidate: Candidate): Promise<AdmitOutcome
 /** Why a candidate can never be a member of this cluster; null if it can. */
 function differs(ring: Ring & Pick<OperatorOptions, "conflicts">, candidate: Candidate): Refusal | null {
   const pairs = [
-    ["cluster name", ring.cluster, candidate.cluster],
-    ["partition count", ring.partitions, candidate.partitions],
-    ["N", ring.n, candidate.n],
-    ["conflicts", ring.conflicts, candidate.conflicts],
-    ["key hash", HASH_NAME, candidate.hash],
+    ["cluster name", "--cluster", ring.cluster, candidate.cluster],
+    ["partition count", "--partitions", ring.partitions, candidate.partitions],
+    ["N", "--quorum-n", ring.n, candidate.n],
+    ["conflicts", "--conflicts", ring.conflicts, candidate.conflicts],
+    ["key hash", null, HASH_NAME, candidate.hash],
   ] as const;
-  for (const [what, here, there] of pairs) {
-    if (here !== there) {
-      return refusal("mismatch", `${what}: ${here} in the cluster, ${there} at ${candidate.member.address}`);
-    }
+  for (const [what, flag, here, there] of pairs) {
+    if (here === there) continue;
+    const message = `${what}: ${here} in the cluster, ${there} at ${candidate.member.address}`;
+    const advice = flag === null ? "" : `; start that node with an empty directory and ${flag} ${here}`;
+    return refusal("mismatch", message + advice);
   }
   if (candidate.holdsData) {
     return refusal("has-data", `${candidate.member.address} holds data; ${EMPTY_ONLY}`);

@@ -1,13 +1,16 @@
-/** The commands that help with a problem, and the words to describe it. */
+/** Makes advice for operators: commands that help with a problem, each with its purpose in words. */
 
 import type { Ring } from "../ring_manager/ring.ts";
 import type { Help } from "./verdict.ts";
+
+/** Commands connect to this host if they get no `--host`. */
+const DEFAULT_HOST = "127.0.0.1";
 
 export function run(command: string, address: string, purpose: string): Help {
   return { purpose, command: `denamo ${command} ${at(address)}` };
 }
 
-/** Advises to start the member at `address` again. The text calls it `name`. */
+/** Advises to start the member at `address` again. The advice uses `name` for this member. */
 export function startAgain(address: string, name = "it"): Help {
   const purpose = `start ${name} again (if its process hangs, end it first); then check it with`;
   return run("health", address, purpose);
@@ -25,31 +28,33 @@ export function replaceAt(old: string, successor: string, known: string, purpose
   return { purpose, command: `denamo replace ${old} ${at(successor)} --known-cluster-node ${known}` };
 }
 
+/** Advises to start a new node at `address`, which joins the cluster of the member at `known`. */
+export function addNode(address: string, known: string): Help {
+  const { host, port } = split(address);
+  const purpose = host === DEFAULT_HOST ? "add a node" : `add a node on ${host}`;
+  return { purpose, command: `denamo server -p ${port} --seeds ${known}` };
+}
+
 /** The flags that select a node: `-p 3001`, or `--host 10.0.0.2 -p 3001`. */
 function at(address: string): string {
   const { host, port } = split(address);
-  return isHere(host) ? `-p ${port}` : `--host ${host} -p ${port}`;
+  return host === DEFAULT_HOST ? `-p ${port}` : `--host ${host} -p ${port}`;
 }
 
 /** An address for a new node: the host of the first member, and a port that no member there and no seed uses. */
 export function nextAddress({ members }: Ring, seeds: readonly string[]): string {
   const { host } = split(members[0]!.address);
   const there = members.map(({ address }) => split(address)).filter((one) => one.host === host);
-  // A seed may name this host in another way. So avoid the ports of all seeds.
+  // A seed may be on this host under another name. So avoid the ports of all seeds.
   const taken = [...there, ...seeds.map(split)].map(({ port }) => Number(port));
   let port = Math.min(Math.max(...taken) + 1, 65_535);
   while (taken.includes(port)) port--;
   return `${host.includes(":") ? `[${host}]` : host}:${port}`;
 }
 
-export function split(address: string): { readonly host: string; readonly port: string } {
+function split(address: string): { readonly host: string; readonly port: string } {
   const colon = address.lastIndexOf(":");
   return { host: address.slice(0, colon).replace(/^\[|\]$/g, ""), port: address.slice(colon + 1) };
-}
-
-/** Whether the commands of denamo use this host by default. */
-export function isHere(host: string): boolean {
-  return host === "127.0.0.1";
 }
 
 export function counted(many: number, noun: string): string {

@@ -1,7 +1,4 @@
-/**
- * The backups of a node, one at a time. A backup can take longer than a request may last. So the request that starts it
- * returns a number at once, and the client uses this number to ask for the progress.
- */
+/** Makes backups of a node, one at a time. A backup may take longer than a request, so clients ask for its progress. */
 
 import type { Refusal } from "../ring_manager/protocol.ts";
 

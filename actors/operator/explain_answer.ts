@@ -1,4 +1,4 @@
-/** The answer of `denamo explain`. Pure. */
+/** Makes the answer of `denamo explain` from the answers of the replicas. */
 
 import type { Liveness } from "../gossiper/rumour.ts";
 import type { StoredObject } from "../objects/object.ts";
@@ -6,7 +6,7 @@ import { decodeObject, ObjectFormatError } from "../objects/codec.ts";
 import type { ReadAnswer } from "../replica_store/protocol.ts";
 import type { EncodedObject, NodeId } from "../objects/ids.ts";
 
-/** The place of a key, and its replicas in the order of preference, each with its copy. */
+/** The partition of a key, and its replicas in the order of preference, each with its copy. */
 export type Explanation = {
   readonly partition: number;
   readonly epoch: number;
@@ -27,7 +27,7 @@ export type ReplicaExplanation = {
     | "wrong-epoch"
     | "unavailable"
     | "silent";
-  /** The version clock as `actor:counter` pairs, with the first 8 digits of each actor id. */
+  /** The version vector of the replica's copy, as `actor:counter` pairs with the first 8 digits of each actor id. */
   readonly version: readonly string[];
   readonly siblings: readonly {
     readonly dot: string;
@@ -50,15 +50,10 @@ export function explainAnswer(
   if (object === null) return { answer: "unreadable", version: [], siblings: [] };
   const { clock, siblings } = object;
   const short = (dot: { actor: string; counter: number }) => `${dot.actor.slice(0, 8)}:${dot.counter}`;
-  return {
-    answer: word,
-    version: clock.map(short),
-    siblings: siblings.map(({ dot, value, tombstone }) => ({
-      dot: short(dot),
-      sizeBytes: value.length,
-      tombstone,
-    })),
-  };
+  const shown = siblings.map(({ dot, value, tombstone }) => (
+    { dot: short(dot), sizeBytes: value.length, tombstone }
+  ));
+  return { answer: word, version: clock.map(short), siblings: shown };
 }
 
 function decoded(bytes: EncodedObject): StoredObject | null {

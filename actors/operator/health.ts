@@ -1,8 +1,4 @@
-/**
- * Checks the state of this node for `status` and `health`. The verdict has the node's problems, and commands that help.
- * The operator checks the state every {@link LOOK_MS}, even if nobody asks for it. So it knows how long each problem
- * has existed, and logs when requests start to fail and when they succeed again.
- */
+/** Checks the state of this node regularly, to know how long each problem exists, and to log when requests fail. */
 
 import type { CoordinatorProtocol, CoordinatorStatus } from "../coordinator/protocol.ts";
 import type { GossiperProtocol } from "../gossiper/protocol.ts";
@@ -48,13 +44,13 @@ const OURS: readonly string[] = ["quorum-unmet", "timeout", "unavailable", "over
 export class Health {
   readonly #memory = new Memory();
   #last: { readonly atMs: number; readonly look: Promise<Look> | null } = { atMs: -Infinity, look: null };
-  /** The requests until each of the last two checks. Those since the first check count as recent. */
+  /** The request counters at the last two checks. The verdict covers all requests since the older check. */
   #counts: readonly [Counts, Counts] = [NO_REQUESTS, NO_REQUESTS];
   #failingSince: number | null = null;
 
   constructor(readonly self: Operator) {}
 
-  /** The state of the node, at most `ageMs` old. Rejects if one of its actors does not answer. */
+  /** Returns the state of the node, found at most `ageMs` ago. Rejects if one of the node's actors does not answer. */
   look(ageMs = 0): Promise<Look> {
     const now = this.self.context.environment.clock.now();
     if (now - this.#last.atMs >= ageMs) this.#last = { atMs: now, look: this.#look() };
@@ -92,11 +88,7 @@ export class Health {
     }
   }
 
-  /**
-   * Sends this node's ring to the members that are connected but send no gossip. Perhaps they do not know it yet,
-   * because the node that proposed it died before it told them. If this node is new in the ring, they do not know this
-   * node either.
-   */
+  /** Sends the ring to connected members that send no gossip: they may have an older ring without this node. */
   #sendRingToSilent(news: readonly MemberView[], links: readonly Link[]): void {
     const connected = new Set(links.filter((link) => link.connected).map(({ node }) => node));
     const manager = this.self.context.ref<RingManagerProtocol>("ring_manager");
@@ -109,13 +101,10 @@ export class Health {
     const replicas = this.self.context.ref<ReplicaStoreProtocol>("replica_store");
     if (store.suspects + store.notWhole === 0) return new Set();
     const { outdated, losses } = await replicas.ask("listIncomplete", {}, ASK);
-    // Leave out partitions that are still being copied for a membership change: they lack no write that this node has
-    // acknowledged.
+    // Leave out partitions that move in a membership change: they are still being copied, but have lost no write.
     const moving = new Set(ring.change?.motions.map(({ partition }) => partition));
-    return new Set([
-      ...outdated,
-      ...losses.map(({ partition }) => partition).filter((one) => !moving.has(one)),
-    ]);
+    const lost = losses.map(({ partition }) => partition).filter((one) => !moving.has(one));
+    return new Set([...outdated, ...lost]);
   }
 
   #factsOf(
@@ -162,7 +151,7 @@ function countsOf({ gets, puts, failures }: CoordinatorStatus): Counts {
   return { answered: gets + puts, failed: failures };
 }
 
-/** The requests between two checks, or since the coordinator restarted. */
+/** Counts the requests between two checks. If the coordinator restarted in between, counts those since its restart. */
 function since(before: Counts, now: Counts): Counts {
   if (now.answered < before.answered) return since(NO_REQUESTS, now);
   const failed = OURS.map((code) => [code, (now.failed[code] ?? 0) - (before.failed[code] ?? 0)] as const);

@@ -1,26 +1,20 @@
-/** Remembers the figures of a cluster, and what has happened in it. Pure. */
+/** Remembers the figures and the news of a cluster, for the dashboard and `denamo watch`. */
 
-import {
-  type MemberOverview,
-  messageOf,
-  type Overview,
-  type ReportedProblem,
-  type Sample,
-} from "./overview.ts";
+import { messageOf, type Overview, type ReportedProblem, type Sample } from "./overview.ts";
 
 export interface News {
-  /** By the wall clock, in milliseconds since the Unix epoch. */
+  /** When the event happened, by the wall clock, in milliseconds since the Unix epoch. */
   readonly atMs: number;
-  /** `problem`: a problem that is not about members. */
+  /** `membership`: members join or leave. `member`: one fails, returns or restarts. `problem`: any other problem. */
   readonly kind: "membership" | "member" | "problem";
-  /** Null if the change is neither good nor bad. */
+  /** Whether the news is good; null if it is neither good nor bad. */
   readonly isGood: boolean | null;
   readonly text: string;
 }
 
 const MOST_NEWS = 500;
 
-/** All lists have the oldest entry first. */
+/** The figures and the news of a cluster, as two lists that begin with the oldest entry. */
 export class History {
   readonly samples: Sample[] = [];
   readonly news: News[] = [];
@@ -39,7 +33,7 @@ export class History {
 
 function append<T>(list: T[], more: readonly T[], most: number): void {
   list.push(...more);
-  // Remove many at once, because removing the first one moves all others.
+  // Removing entries at the beginning moves all others. So do it rarely, and remove many at once.
   if (list.length > 1.1 * most) list.splice(0, list.length - most);
 }
 
@@ -73,7 +67,7 @@ function membership(before: Overview, now: Overview): Found[] {
   return found;
 }
 
-function others(one: Overview, other: Overview): readonly MemberOverview[] {
+function others(one: Overview, other: Overview): Overview["members"] {
   const ids = new Set(other.members.map(({ id }) => id));
   return one.members.filter(({ id }) => !ids.has(id));
 }
@@ -101,10 +95,10 @@ function problems(before: Overview, now: Overview): Found[] {
   return [...begun.map(tell(false)), ...solved.map(tell(true))];
 }
 
-/** The problems that the other kinds of news already describe. */
+/** Problems that are left out here, because news of the kinds `member` and `membership` already report them. */
 const KNOWN: readonly string[] = ["member-down", "change-waits"];
 
-/** The problems that only the first list has. The message of a problem may change while it lasts. */
+/** Returns the problems that only `some` has. Ignores the messages, because they may change while a problem lasts. */
 function onlyIn(some: readonly ReportedProblem[], others: readonly ReportedProblem[]): ReportedProblem[] {
   const keyOf = ({ code, member }: ReportedProblem) => `${code} ${member}`;
   const known = new Set(others.map(keyOf));

@@ -1,7 +1,4 @@
-/**
- * Joining a cluster, on the side of the joining node. It asks any member to admit it (`admit.ts`). The joining node
- * must be empty, because the other members would not know of its data.
- */
+/** Joining a cluster, on the side of the joining node. Only a node without data can join. */
 
 import type { NodeId } from "../objects/ids.ts";
 import type { ReplicaStoreProtocol } from "../replica_store/protocol.ts";
@@ -15,7 +12,7 @@ import { ASK, isCandidate, type Operator, type OperatorOptions } from "./options
 import type { Refused } from "./problems.ts";
 import type { ClusterState, JoinOutcome, Planned } from "./protocol.ts";
 
-/** The delay before a node asks again about a join whose outcome is unknown. It doubles up to the limit below. */
+/** The delay before a node asks again about a join whose outcome is unknown. It doubles up to `AGAIN_MAX_MS`. */
 const AGAIN_MS = 1_000;
 const AGAIN_MAX_MS = 15_000;
 
@@ -40,18 +37,13 @@ export async function join(
     return outcome;
   } finally {
     candidacy.isAsking = false;
-    // While the outcome is unknown, this node may be a member of the other cluster. So it refuses client writes.
+    // While the outcome of a join is unknown, this node may belong to the other cluster. So it refuses client writes.
     if (candidacy.inDoubtWith !== null) planToAsk(self);
     if (!isCandidate(candidacy)) context.ref<RingManagerProtocol>("ring_manager").tell("refence", {});
   }
 }
 
-async function joinAlone(
-  self: Operator,
-  known: string,
-  replaces: NodeId | null,
-  planned: Planned,
-): Promise<JoinOutcome> {
+async function joinAlone(self: Operator, known: string, replaces: NodeId | null, planned: Planned) {
   const { options, candidacy } = self;
   const ring = await currentRing(self);
   const { inDoubtWith } = candidacy;
@@ -69,7 +61,7 @@ async function joinAlone(
   candidacy.inDoubtWith = known;
   candidacy.replaces = replaces;
   const outcome = await ask(self, ring, known, replaces, planned);
-  // Even if this request is refused, the vote on an earlier one may be completed later.
+  // Even if this request is refused, an earlier one may still succeed, because the members may still vote on it.
   const isOpen = !outcome.ok &&
     (outcome.code === IN_DOUBT || inDoubtWith !== null && !DECIDES.has(outcome.code));
   if (!isOpen) await settle(self);
@@ -78,13 +70,13 @@ async function joinAlone(
 
 async function settle({ options, candidacy }: Operator): Promise<void> {
   candidacy.inDoubtWith = null;
-  await options.asked.save(null).catch(() => {}); // if this fails, the node asks once more after its next start
+  await options.asked.save(null).catch(() => {}); // if this fails, the node asks to join once more after its next start
 }
 
-/** The outcome of a request to join is not known yet, or not saved yet. */
+/** Error code: this node may have joined the cluster, but does not know it yet, or cannot save the new ring. */
 const IN_DOUBT = "in-doubt";
 
-/** These refusals also mean that no earlier request to join has succeeded. */
+/** If a request to join is refused with one of these codes, no earlier request has succeeded either. */
 const DECIDES: ReadonlySet<string> = new Set(["mismatch", "has-data", "removed", "already-joined"]);
 
 export async function askAgain(self: Operator, waitMs: number): Promise<void> {
@@ -96,7 +88,7 @@ export async function askAgain(self: Operator, waitMs: number): Promise<void> {
       if (outcome.ok) context.log.info("a request to join has succeeded", { known, epoch: outcome.epoch });
       else context.log.info("a request to join has not succeeded yet", { known, why: outcome.message });
     } catch (error) {
-      if (!(error instanceof AskError)) throw error; // one of this node's own actors is restarting
+      if (!(error instanceof AskError)) throw error; // AskError: one of this node's own actors is restarting
     }
   }
   candidacy.timers.delete("askAgain");
@@ -109,9 +101,9 @@ async function isMemberAt({ others, node }: OperatorOptions, known: string): Pro
 }
 
 /**
- * Called when this node is alone in its cluster, and a node of another cluster has connected to it. If the other ring
- * lists this node as a member, this node moves there. If that ring lists another node at this node's address, this node
- * may have been started with the wrong directory. Then it refuses client writes.
+ * Called when this node is alone in its cluster, and a node of another cluster has connected to it. If the ring of the
+ * other cluster lists this node as a member, this node moves to that cluster. If that ring lists another node at this
+ * node's address, this node may have been started with the wrong data directory. Then it refuses client writes.
  */
 export async function rejoin(self: Operator, known: string): Promise<void> {
   const { options, context, candidacy } = self;
@@ -128,7 +120,7 @@ export async function rejoin(self: Operator, known: string): Promise<void> {
   }
   if (ring.members.length > 1) return;
   if (state === null || state.members.every(({ id }) => id !== options.node)) {
-    if (candidacy.isSeeking) return; // it already refuses client writes
+    if (candidacy.isSeeking) return; // this node already refuses client writes
     return judgePlace(self, known, state);
   }
   const outcome = await join(self, known, candidacy.replaces);
@@ -145,7 +137,7 @@ export async function rejoin(self: Operator, known: string): Promise<void> {
 /** How often a node checks whether its address still belongs to a member of another cluster. */
 const LOOK_AGAIN_MS = 15_000;
 
-/** Refuses client writes if a member of the cluster at `known` has this node's address. `state`: null if unknown. */
+/** Refuses client writes if `state`, the answer of the node at `known`, lists a member at this node's address. */
 function judgePlace(self: Operator, known: string, state: ClusterState | null): void {
   const { options: { member: { address }, directory }, candidacy } = self;
   const isTaken = state?.members.some((one) => one.address === address) ?? candidacy.misplaced !== null;
@@ -202,7 +194,7 @@ async function ask(
   const { holdsData } = await store.ask("fence", { raised: true, ifEmpty: true }, ASK);
   if (holdsData) {
     const { engine } = await store.ask("describe", {}, ASK);
-    return refusal("has-data", notEmpty(member.address, counted(engine.keys, "key"), directory));
+    return refusal("has-data", notEmpty(member.address, counted(engine.keys, "key"), directory, known));
   }
   const candidate = {
     ...{ member, cluster, partitions, n, hash: HASH_NAME, holdsData, conflicts, ...planned },
@@ -241,8 +233,7 @@ async function alreadyJoined(
   if (replaces !== null && !isReplacing && !removed.includes(replaces)) {
     return refusal("already-member", "this node is a member already; only an empty one can replace a member");
   }
-  // Someone may have repeated the command because this node can no longer reach the other members. So learn the current
-  // address of the member at `known`.
+  // Perhaps this node can no longer reach the other members. So learn the current address of the member at `known`.
   await others.identify(known).then((found) => addresses.onIntroduced(found), () => {});
   return { ok: true, epoch, members: addresses.located(members) };
 }

@@ -1,31 +1,22 @@
 /**
- * Membership changes without a new node: leaving, removing a lost member, and cancelling a change. This file also
- * previews the effects of a change. Joining and replacing start at the new node: see `join.ts`.
- * `actors/repair/mover.ts` completes every change that has begun.
+ * Leaving, removing a lost member, cancelling a change, and previews of all changes. Joining and replacing start at the
+ * new node: see `join.ts`. `actors/repair/mover.ts` completes every change that has begun.
  */
 
 import { sleep } from "../runtime/periodic.ts";
-import type { Body } from "../runtime/protocol.ts";
 import type { GossiperProtocol } from "../gossiper/protocol.ts";
 import type { HintStoreProtocol } from "../handoff/protocol.ts";
-import type { ReplicaStoreProtocol, StoreWeights } from "../replica_store/protocol.ts";
+import type { ReplicaStoreProtocol } from "../replica_store/protocol.ts";
 import type { NodeId } from "../objects/ids.ts";
 import { type Ballot, unchanged } from "../ring_manager/commit.ts";
 import { cancelChange, giveUp, incomingOf } from "../ring_manager/moves.ts";
 import { type Change, plan, type Violation } from "../ring_manager/plan.ts";
 import type { ProposalOutcome } from "../ring_manager/proposal.ts";
 import type { Refusal, RingManagerProtocol } from "../ring_manager/protocol.ts";
-import type { Ring } from "../ring_manager/ring.ts";
+import type { Motion, Ring } from "../ring_manager/ring.ts";
 import { propose } from "../ring_manager/vote.ts";
 import { ASK, type Operator } from "./options.ts";
-import type {
-  ChangeOutcome,
-  MovesView,
-  OperatorProtocol,
-  Planned,
-  Preview,
-  PreviewRequest,
-} from "./protocol.ts";
+import type { ChangeOutcome, MovesView, Planned, Preview, PreviewRequest } from "./protocol.ts";
 
 /** The longest time for the votes on a membership change, including ballots that other proposers win. */
 export const CHANGE_MS = 20_000;
@@ -39,11 +30,12 @@ const WEIGH = { timeoutMs: 1_000 };
 
 export const EMPTY_ONLY = "a node must be empty to become a member";
 
-export function notEmpty(address: string, what: string, directory: string): string {
-  return `${address} holds ${what} in ${directory}; ${EMPTY_ONLY}`;
+/** Says why a node that holds data cannot join the cluster of the node at `known`, and how to save the data. */
+export function notEmpty(address: string, what: string, directory: string, known: string): string {
+  return `${address} holds ${what} in ${directory}; ${EMPTY_ONLY}: stop it, move that directory away, and start it ` +
+    `with --seeds ${known}. To get the data, start a node with the moved directory at another port, and use ` +
+    "denamo export";
 }
-
-const VOTELESS = "without a vote, because an earlier one may be lost: see denamo restore-votes --help";
 
 export function refusal(code: string, message: string): Refusal {
   return { ok: false, code, message };
@@ -53,13 +45,14 @@ export async function currentRing({ context }: Operator): Promise<Ring> {
   return (await context.ref<RingManagerProtocol>("ring_manager").ask("current", {}, ASK)).ring;
 }
 
+export function memberNews({ context }: Operator) {
+  return context.ref<GossiperProtocol>("gossiper").ask("describe", {}, ASK);
+}
+
 /** The next step of a change: propose a new ring, refuse the change, or try again later. */
 type Wish = { readonly next: Ring; readonly fence: boolean } | Refusal | "later";
 
-/**
- * Changes the ring by votes, until `isDone` is true for it or the time is over. Before each vote, `wish` returns the
- * next step. `onHoldsData` is called when a vote has failed because a member holds data.
- */
+/** Changes the ring by votes, until `isDone` is true for it. Before each vote, `wish` returns the next step. */
 export async function agree(
   self: Operator,
   isDone: (ring: Ring) => boolean,
@@ -74,7 +67,7 @@ export async function agree(
   while (clock.now() < until) {
     const ring = await currentRing(self);
     if (isDone(ring)) return { ok: true, ring };
-    // A node that has left the cluster could not tell the members about a new ring.
+    // A node that has left the cluster cannot propose a new ring.
     if (!ring.members.some(({ id }) => id === self.options.node)) {
       return refusal("not-a-member", "the asked node has left its cluster; ask a member");
     }
@@ -101,7 +94,7 @@ export async function agree(
   return refusal("no-agreement", "the members did not agree on a new ring in time; try again");
 }
 
-/** Refuses a change that was planned for another ring. */
+/** Makes `wish` refuse the change if the ring has changed since the change was planned. */
 export function asPlanned({ epoch }: Planned, wish: (ring: Ring) => Wish): (ring: Ring) => Wish {
   return (ring) => {
     if (epoch === undefined || epoch === ring.epoch) return wish(ring);
@@ -114,8 +107,8 @@ function unreachable(self: Operator, ring: Ring, missing: readonly NodeId[], fen
   const who = fence
     ? "while the cluster is empty, all members must agree to a join"
     : "a majority must agree, before and after the change";
-  const silent = addressesOf(self, ring, missing);
-  return refusal("unreachable", `${who}; these do not: ${silent} (down, or ${VOTELESS})`);
+  const why = "down, or without a vote, because an earlier one may be lost: see denamo restore-votes --help";
+  return refusal("unreachable", `${who}; these do not: ${addressesOf(self, ring, missing)} (${why})`);
 }
 
 /** Ends a vote that has blocked client writes for too long, by proposing an unchanged ring. */
@@ -151,11 +144,8 @@ export async function leave(self: Operator, planned: Planned): Promise<ChangeOut
   return outcomeOf(await agree(self, isDone, wish));
 }
 
-/** Removes a member that will not come back. A change under way no longer waits for it. */
-export async function forceRemove(
-  self: Operator,
-  { id, alive = false, ...planned }: Body<OperatorProtocol, "forceRemove">,
-): Promise<ChangeOutcome> {
+/** Removes a member that will not come back. A membership change under way no longer waits for this member. */
+export async function forceRemove(self: Operator, id: NodeId, alive: boolean, planned: Planned) {
   if (id === self.options.node) {
     return refusal("not-itself", "a node cannot remove itself: use denamo leave, or ask another member");
   }
@@ -180,11 +170,13 @@ export async function forceRemove(
   return refusal(UNDER_WAY, message);
 }
 
-/** Partitions that have not changed their owners yet stay where they are. */
 export async function cancel(self: Operator): Promise<ChangeOutcome> {
   const begun = (await currentRing(self)).change;
   if (begun === null) return refusal("no-change", "no membership change is under way");
-  const isDone = ({ change }: Ring) => change?.since !== begun.since || isWindingUp(change);
+  // A cancelled change moves no more partitions. It only waits until all owners know the newest ring.
+  const isCancelled = ({ joining, leaving, motions }: typeof begun) =>
+    joining === null && leaving === null && motions.every(({ phase }) => phase === "settling");
+  const isDone = ({ change }: Ring) => change?.since !== begun.since || isCancelled(change);
   const agreed = await agree(self, isDone, (ring) => {
     const cancelled = cancelChange(ring);
     return cancelled.ok ? { next: cancelled.next, fence: false } : refusal(cancelled.code, cancelled.message);
@@ -192,12 +184,7 @@ export async function cancel(self: Operator): Promise<ChangeOutcome> {
   return outcomeOf(agreed);
 }
 
-/** Whether a change was cancelled, and only waits until all owners know the newest ring. */
-function isWindingUp({ joining, leaving, motions }: NonNullable<Ring["change"]>): boolean {
-  return joining === null && leaving === null && motions.every(({ phase }) => phase === "settling");
-}
-
-/** The first step of a membership change. If the cluster has no data (`isEmpty`), it is the only one. */
+/** The first step of a membership change. If the cluster has no data (`isEmpty`), this is the only step. */
 export function wishFor({ options }: Operator, ring: Ring, change: Change, isEmpty = false): Wish {
   const planned = plan(ring, change, (member) => options.addresses.of(member));
   if (planned.ok) return { next: isEmpty ? planned.next : planned.begun, fence: isEmpty };
@@ -208,8 +195,8 @@ export async function isAway(self: Operator, id: NodeId): Promise<boolean> {
   return !(await believedAlive(self)).has(id);
 }
 
-async function believedAlive({ context }: Operator): Promise<ReadonlySet<NodeId>> {
-  const news = await context.ref<GossiperProtocol>("gossiper").ask("describe", {}, ASK);
+async function believedAlive(self: Operator): Promise<ReadonlySet<NodeId>> {
+  const news = await memberNews(self);
   return new Set(news.filter(({ liveness }) => liveness === "alive").map(({ node }) => node));
 }
 
@@ -235,7 +222,7 @@ export async function preview(self: Operator, request: PreviewRequest): Promise<
   if (!planned.ok) return refusal(planned.code, planned.message);
   const weights = await weigh(self, ring);
   const bytes = planned.moves.reduce((sum, { partition }) => sum + (weights.get(partition) ?? 0), 0);
-  // Assume that the members that copy the data have the same budget as this node.
+  // Assume that the other members may copy as many bytes per second as this node.
   const { bytesPerS } = budget.status();
   const receivers = new Set(planned.moves.map(({ to }) => to)).size;
   return {
@@ -249,13 +236,13 @@ export async function preview(self: Operator, request: PreviewRequest): Promise<
   };
 }
 
-/** Asks the member at `known`, unless this node holds data: only an empty node can become a member. */
+/** Asks the member at `known` for a preview. Refuses if this node holds data, because only an empty node can join. */
 async function previewAt(self: Operator, known: string, request: PreviewRequest): Promise<Preview> {
   const { options: { member, directory, others }, context } = self;
   const ring = await currentRing(self);
   const { partitions } = await context.ref<ReplicaStoreProtocol>("replica_store").ask("weigh", {}, ASK);
   if (ring.members.length === 1 && partitions.length > 0) {
-    return refusal("has-data", notEmpty(member.address, "data", directory));
+    return refusal("has-data", notEmpty(member.address, "data", directory, known));
   }
   const asked = { ...request, known: null, member: request.member ?? member };
   const answer = await others.ask(known, "preview", asked, ASK.timeoutMs);
@@ -285,10 +272,8 @@ export async function movesView(self: Operator, ring: Ring): Promise<MovesView |
   if (change === null) return null;
   const weights = await weigh(self, ring);
   const copying = change.motions.filter(({ phase }) => phase === "copying");
-  const bytesLeft = copying.reduce(
-    (sum, motion) => sum + incomingOf(ring, motion).length * (weights.get(motion.partition) ?? 0),
-    0,
-  );
+  const bytesOf = (motion: Motion) => incomingOf(ring, motion).length * (weights.get(motion.partition) ?? 0);
+  const bytesLeft = copying.reduce((sum, motion) => sum + bytesOf(motion), 0);
   const { since, joining, leaving, gone, motions } = change;
   const isGone = leaving !== null && gone.includes(leaving);
   const settling = motions.length - copying.length;
@@ -300,19 +285,17 @@ export async function movesView(self: Operator, ring: Ring): Promise<MovesView |
 
 async function hintsAt({ context }: Operator, node: NodeId): Promise<number | null> {
   const store = context.ref<HintStoreProtocol>({ node, actor: "hint_store" });
-  const left = await store.ask("left", {}, WEIGH).catch(() => null);
-  return left === null ? null : left.count;
+  return await store.ask("left", {}, WEIGH).then(({ count }) => count, () => null);
 }
 
-/** The size of each partition. If its owners report different sizes, the largest one counts. */
+/** Returns the size of each partition. If its owners report different sizes, this is the largest one. */
 async function weigh({ context }: Operator, ring: Ring): Promise<Map<number, number>> {
   const sizes = new Map<number, number>();
-  const nothing: StoreWeights = { partitions: [], keys: [], bytes: [] };
   await Promise.all(ring.members.map(async ({ id }) => {
     const store = context.ref<ReplicaStoreProtocol>({ node: id, actor: "replica_store" });
-    const { partitions, bytes } = await store.ask("weigh", {}, WEIGH).catch(() => nothing);
-    partitions.forEach((partition, at) => {
-      sizes.set(partition, Math.max(sizes.get(partition) ?? 0, bytes[at] ?? 0));
+    const weights = await store.ask("weigh", {}, WEIGH).catch(() => null);
+    weights?.partitions.forEach((partition, at) => {
+      sizes.set(partition, Math.max(sizes.get(partition) ?? 0, weights.bytes[at] ?? 0));
     });
   }));
   return sizes;

@@ -1,8 +1,7 @@
 /**
- * The operator answers people's questions about the node, and carries out their commands.
- *
- * Its handlers run concurrently, so it can answer `status` while a join is under way. It may wait for answers of all
- * other actors of the node. This causes no deadlock, because only client connections wait for the operator.
+ * The operator answers people's questions about the node, and carries out their commands. Its handlers run at the same
+ * time, so it can answer `status` while a join is under way. It may wait for all other actors of the node: this causes
+ * no deadlock, because only client connections wait for the operator.
  */
 
 import type { AccessProtocol } from "../access/protocol.ts";
@@ -24,18 +23,9 @@ import { Reports } from "./overview.ts";
 import type { OperatorActorProtocol } from "./protocol.ts";
 import { restoreVotes } from "./restore_votes.ts";
 import { Seeds } from "./seeds.ts";
-import {
-  clusterState,
-  explain,
-  FRESH_MS,
-  overview,
-  partitionsView,
-  ringView,
-  status,
-  summary,
-} from "./views.ts";
+import * as views from "./views.ts";
 
-/** A change of a user takes two rounds of requests, and hashing a password is slow on purpose. */
+/** Changing a user takes two requests to each member, and hashing a password is slow on purpose. */
 const CHANGE_USER = { timeoutMs: 10_000 };
 
 export function operator(options: OperatorOptions): ActorSpec<OperatorActorProtocol> {
@@ -53,7 +43,7 @@ export function operator(options: OperatorOptions): ActorSpec<OperatorActorProto
         await store.ask("fence", { raised: true, ifEmpty: true }, ASK);
         planToAsk(self);
       } else {
-        // After a crash of the operator during a join, the replica store may still refuse client writes.
+        // If this actor crashed during a join, the replica store may still refuse writes. Let it accept them again.
         context.ref<RingManagerProtocol>("ring_manager").tell("refence", {});
       }
       options.setRefusing(
@@ -65,17 +55,17 @@ export function operator(options: OperatorOptions): ActorSpec<OperatorActorProto
       const { clock } = context.environment;
       const lister = context.ref<KeyListerProtocol>("key_lister");
       return {
-        status: () => status(self, health),
+        status: () => views.status(self, health),
         health: async () => (await health.look()).verdict,
-        clusterState: async () => clusterState(self, await currentRing(self)),
-        overview: cached(clock, FRESH_MS, () => overview(self, reports)),
-        ring: () => ringView(self),
-        partitions: () => partitionsView(self),
-        explain: ({ key, timeoutMs }) => explain(self, storedKeyOf(key), timeoutMs),
+        clusterState: async () => views.clusterState(self, await currentRing(self)),
+        overview: cached(clock, views.FRESH_MS, () => views.overview(self, reports)),
+        ring: () => views.ringView(self),
+        partitions: () => views.partitionsView(self),
+        explain: ({ key, timeoutMs }) => views.explain(self, storedKeyOf(key), timeoutMs),
         join: ({ known, ...planned }) => join(self, known, null, planned),
         replace: ({ known, old, ...planned }) => join(self, known, old, planned),
         leave: (planned) => leave(self, planned),
-        forceRemove: (body) => forceRemove(self, body),
+        forceRemove: ({ id, alive = false, ...planned }) => forceRemove(self, id, alive, planned),
         cancel: () => cancel(self),
         restoreVotes: () => restoreVotes(self),
         preview: (request) => preview(self, request),
@@ -95,7 +85,7 @@ export function operator(options: OperatorOptions): ActorSpec<OperatorActorProto
             if (!(error instanceof AskError)) throw error;
             return { ok: false, code: error.code, message: "the change may have been made", definite: false };
           }),
-        summary: cached(clock, FRESH_MS, () => summary(self, health)),
+        summary: cached(clock, views.FRESH_MS, () => views.summary(self, health)),
         inquire: () => inquire(self),
         courted: ({ known }) => rejoin(self, known),
         lookAgain: () => lookAgain(self),

@@ -28,7 +28,7 @@ export interface OperatorOptions {
   readonly seeds: readonly string[];
   /**
    * Loads and saves the address of the node that this node has asked to admit it; null if the outcome of every request
-   * is known. If this node has asked to replace a member, a space and the id of that member follow.
+   * is known. If this node has asked to replace a member, a space and the id of that member follow the address.
    */
   readonly asked: { load(): string | null; save(known: string | null): Promise<void> };
   readonly others: OtherNodes;
@@ -38,16 +38,13 @@ export interface OperatorOptions {
   runtime(): RuntimeFigures;
   /** The processor time and the memory that this process uses; null for a simulated node. */
   process(): ProcessFigures | null;
-  /**
-   * Called at every start of the operator, with two functions that return a reason or null: why this node cannot serve
-   * requests for keys now, and why it refuses client writes, unless the ring is the reason.
-   */
+  /** Sets the functions that return why the node refuses all requests, or only writes; null if it does not. */
   setRefusing(refusing: () => string | null, refusingWrites: () => string | null): void;
 }
 
 /** Sends requests to nodes that may not be members of this node's cluster. */
 export interface OtherNodes {
-  /** Without an answer, the code is `unreachable` if the request certainly had no effect, else `timeout`. */
+  /** If no answer comes, the error code is `unreachable` if the request certainly had no effect, else `timeout`. */
   ask<K extends AskKind<OperatorProtocol>>(
     address: string,
     kind: K,
@@ -81,7 +78,7 @@ export interface Link {
 
 export type LinksProtocol = { describe: [Record<never, never>, readonly Link[]] };
 
-/** This node's attempts to join a cluster. Meanwhile it admits no others: they would stay behind in its old cluster. */
+/** This node's attempts to join a cluster. Meanwhile it admits no nodes, because it may leave its own cluster. */
 export class Candidacy {
   isAsking = false;
   /** How many nodes this node is admitting. Meanwhile it does not ask to join a cluster. */
@@ -90,12 +87,12 @@ export class Candidacy {
   inDoubtWith: string | null;
   /** The member that this node has asked to replace. Saved on disk. */
   replaces: NodeId | null;
-  /** Null if this node does not look for its seeds, or holds data. */
+  /** Decides which node joins the other: see {@link Claim}. Null if this node does not ask its seeds, or holds data. */
   claim: Claim | null = null;
-  /** Whether this node has promised to join another one since it last began to ask its seeds. */
+  /** Whether this node has agreed to join another node since it last began to ask its seeds. */
   hasGivenWay = false;
   refusal: Refused | null = null;
-  /** Why this node should not be alone: another cluster has it, or its address, in its ring. */
+  /** Why this node should not be alone in a cluster: the ring of another cluster lists this node or its address. */
   misplaced: Refused | null = null;
   /** The timers that are set: see `join.ts`. */
   readonly timers = new Set<"askAgain" | "lookAgain">();
@@ -114,12 +111,12 @@ export interface Claim {
   readonly isFirst: boolean;
 }
 
-/** Whether `b` joins `a`. */
+/** Whether the node with claim `b` joins the node with claim `a`, and not the other way round. */
 export function goesFirst(a: Claim, b: Claim): boolean {
   return a.isFirst === b.isFirst ? a.node < b.node : a.isFirst;
 }
 
-/** The refusal of a node that will join the asking node instead of admitting it. */
+/** Error code: the asked node does not admit the asking node, but will join the asking node instead. */
 export const AFTER_YOU = "after-you";
 
 /** Whether this node tries to join a cluster, or does not know the outcome of an attempt. */
@@ -127,7 +124,7 @@ export function isCandidate({ isAsking, inDoubtWith, isSeeking }: Candidacy): bo
   return isAsking || inDoubtWith !== null || isSeeking;
 }
 
-/** Why this node, alone in its cluster, refuses client writes: it should be in another one. */
+/** Why this node refuses client writes, if it is alone in its cluster but should be in another one; else null. */
 export function whyApart({ misplaced, isSeeking, refusal }: Candidacy): string | null {
   if (misplaced !== null) return misplaced.message;
   if (!isSeeking || refusal?.code !== "has-data") return null;

@@ -1,24 +1,19 @@
-/**
- * The state of the whole cluster, with the reports of all members about themselves. The dashboard and `denamo watch`
- * show it.
- *
- * Only a few members are asked for each overview. They take turns, so that it costs the same in a cluster of any size.
- * All functions are pure; `views.ts` asks the members.
- */
+/** Describes the state of the whole cluster, from the reports of its members. */
 
 import type { HintTarget } from "../handoff/protocol.ts";
 import type { NodeId } from "../objects/ids.ts";
 import type { Move } from "../ring_manager/plan.ts";
 import type { ClusterState, MemberState, MovesView } from "./protocol.ts";
-import type { Problem, Severity } from "./verdict.ts";
+import { type Problem, type Severity, worstFirst } from "./verdict.ts";
 
+/** The most members that are asked for one overview. In a larger cluster, the members take turns. */
 const MOST_ASKED = 10;
-/** How long a report counts, or until its member was asked again. */
+/** Older reports are ignored. In a large cluster this limit is higher, because members are asked less often. */
 const STALE_MS = 20_000;
 
-/** A node's report about itself. The counters start at 0 when an actor of the node starts. */
+/** A node's report about itself. When an actor of the node restarts, its counters begin at 0 again. */
 export type NodeSummary = {
-  /** How long the node had run when it counted. Rates are calculated with it, because a report may arrive late. */
+  /** The node's uptime when it made this report. Rates are calculated with it, because a report may arrive late. */
   readonly uptimeMs: number;
   readonly problems: readonly Problem[];
   /** Requests that the node answered as their coordinator. */
@@ -29,7 +24,7 @@ export type NodeSummary = {
   readonly p99Ms: number | null;
   /** Outdated copies of keys that reads and anti-entropy have repaired. */
   readonly repairs: number;
-  /** The time since all partitions of the node were last equal to those of the other owners; null: unknown. */
+  /** The time since the node last found all its partitions equal to those of the other owners; null if unknown. */
   readonly equalMs: number | null;
   readonly dashboard: string | null;
   readonly keys: number;
@@ -43,13 +38,13 @@ export type NodeSummary = {
 /** A problem, and the addresses of the members that report it. */
 export type ReportedProblem = Problem & { readonly by: readonly string[] };
 
-/** Requests per second, as one member coordinated them. */
+/** How much one member does per second. A request is counted only at the node that coordinates it. */
 export type Rates = {
   readonly reads: number;
   readonly writes: number;
   readonly failures: number;
   readonly repairs: number;
-  /** The share of one processor core; null if it is unknown. */
+  /** How many processor cores the member uses, for example 0.5; null if it is unknown. */
   readonly cpu: number | null;
 };
 
@@ -65,7 +60,7 @@ export type Flow = { readonly from: NodeId | null; readonly to: NodeId; readonly
 
 /** The figures of all members together at one moment. */
 export type Sample = {
-  /** By the wall clock, in milliseconds since the Unix epoch. */
+  /** When the figures were collected, by the wall clock, in milliseconds since the Unix epoch. */
   readonly atMs: number;
   readonly reads: number;
   readonly writes: number;
@@ -76,7 +71,7 @@ export type Sample = {
   readonly repairs: number;
 };
 
-/** The cluster at one moment. */
+/** The state of the cluster at one moment. */
 export type Overview = Omit<ClusterState, "members"> & {
   readonly node: NodeId;
   readonly severity: Severity;
@@ -88,11 +83,9 @@ export type Overview = Omit<ClusterState, "members"> & {
 
 export type Known = ClusterState & Pick<Overview, "node" | "change">;
 
-type Report = { readonly atMs: number; readonly summary: NodeSummary };
-
 export class Reports {
   readonly #askedAt = new Map<NodeId, number>();
-  readonly #last = new Map<NodeId, Report & { readonly rates: Rates | null }>();
+  readonly #last = new Map<NodeId, { atMs: number; summary: NodeSummary; rates: Rates | null }>();
 
   /** The members to ask now: those that were not asked for the longest time. */
   choose(members: readonly MemberState[], nowMs: number): readonly NodeId[] {
@@ -103,7 +96,7 @@ export class Reports {
     return chosen;
   }
 
-  /** `atMs`: when the report arrived, by the monotonic clock. */
+  /** Adds a member's report. `atMs`: when it arrived, by the monotonic clock. */
   add(node: NodeId, summary: NodeSummary, atMs: number): void {
     const before = this.#last.get(node);
     const isNew = before !== undefined && before.summary.uptimeMs !== summary.uptimeMs;
@@ -129,7 +122,7 @@ export class Reports {
     return { ...known, severity, problems, members, sample: sampleOf(members, wallMs) };
   }
 
-  /** The problems of all members, the worst first. Members often report the same problem. */
+  /** The problems of all members, the worst first. A problem that several members report is listed once. */
   #problemsOf(members: readonly MemberOverview[]): ReportedProblem[] {
     const byKind = new Map<string, ReportedProblem>();
     for (const { id, address, summary } of members) {
@@ -142,9 +135,7 @@ export class Reports {
         byKind.set(key, { ...worst, forMs, by: [...same?.by ?? [], address] });
       }
     }
-    const all = [...byKind.values()];
-    const isFailing = ({ severity }: Problem) => severity === "failing";
-    return [...all.filter(isFailing), ...all.filter((one) => !isFailing(one))];
+    return worstFirst([...byKind.values()]);
   }
 }
 
@@ -166,7 +157,7 @@ function ratesBetween(before: NodeSummary, now: NodeSummary): Rates {
 }
 
 function sampleOf(members: readonly MemberOverview[], atMs: number): Sample {
-  // Each dashboard gets all samples when it opens. Short numbers keep them small.
+  // Each dashboard loads all samples when it opens. Rounded numbers need fewer bytes.
   const rounded = (value: number) => Math.round(100 * value) / 100;
   const sum = (of: (member: MemberOverview) => number | undefined) =>
     rounded(members.reduce((sum, member) => sum + (of(member) ?? 0), 0));
@@ -187,7 +178,7 @@ export function flowsOf(moves: readonly Move[]): Flow[] {
   return flows.map((some) => ({ from: some[0]!.from, to: some[0]!.to, partitions: some.length })).toArray();
 }
 
-/** Names the members that report the problem, unless all of them do. */
+/** Returns the message of a problem. It begins with the members that report the problem, unless all members do. */
 export function messageOf({ message, member, by }: ReportedProblem, { members }: Overview): string {
   const reporters = members.filter(({ summary }) => summary !== null).length;
   if (member !== null || by.length === reporters) return message;

@@ -44,7 +44,7 @@ const problem = (code: Problem["code"], member: string | null, message: string):
   { code, member, severity: "degraded", message, forMs: 5, help: [] }
 );
 
-Deno.test("overview: rates come from the counters of two reports, also after a restart", () => {
+Deno.test("overview: rates are calculated from the counters of two reports, and stay right when a restart resets the counters", () => {
   const overviews = new Overviews();
   overviews.add("a", summary({ reads: 100, cpuMs: 50 }), 0);
   overviews.add("a", summary({ reads: 300, cpuMs: 150, uptimeMs: 3_000 }), 2_900); // this report arrived late
@@ -57,7 +57,7 @@ Deno.test("overview: rates come from the counters of two reports, also after a r
   assertEquals(news.map(({ text }) => text), ["a:3001 was restarted"]);
 });
 
-Deno.test("overview: a problem that several members report is shown once, with its reporters, the worst first", () => {
+Deno.test("overview: a problem that several members report is shown once, and the worst problem comes first", () => {
   const overviews = new Overviews();
   const down = problem("member-down", "c:3001", "c:3001 is down");
   overviews.add("a", summary({ problems: [down] }), 0);
@@ -81,7 +81,7 @@ Deno.test("overview: a member that is down or silent has no figures, and its hin
   assertEquals(overviews.next(known(member("a"), member("b")), 60_000, 0).sample.hints, 0);
 });
 
-Deno.test("overview: it tells what has happened, each event once", () => {
+Deno.test("overview: each change in the cluster is reported once", () => {
   const overviews = new Overviews();
   const moves = { since: 2, leaving: null, isGone: false, copying: 1, settling: 0, bytesLeft: 1, away: [] };
   const change = { ...moves, joining: "c", hintsLeft: null, flows: [] };
@@ -104,7 +104,7 @@ Deno.test("overview: it tells what has happened, each event once", () => {
   assertEquals(overviews.past.news.length, steps.flatMap(([, , expected]) => expected).length);
 });
 
-Deno.test("overview: a node remembers a limited number of samples and changes", () => {
+Deno.test("overview: a node remembers a limited number of measurements, and of changes in the cluster", () => {
   const overviews = new Overviews();
   for (let at = 0; at < 5_000; at++) {
     overviews.next(known(member("a"), member("b", at % 2 === 0 ? "alive" : "down")), at, at);
@@ -115,7 +115,7 @@ Deno.test("overview: a node remembers a limited number of samples and changes", 
   assertEquals(samples.at(-1)!.atMs, 4_999);
 });
 
-Deno.test("overview: moves are counted for each pair of members", () => {
+Deno.test("overview: moving partitions are counted for each pair of old and new owner", () => {
   const moves = [["a", "b"], ["a", "b"], [null, "b"]] as const;
   assertEquals(flowsOf(moves.map(([from, to], partition) => ({ partition, from, to }))), [
     { from: "a", to: "b", partitions: 2 },
@@ -135,7 +135,7 @@ Deno.test("overview: in a large cluster, few members are asked at a time, and al
   assertEquals(asked.size, 40);
 });
 
-Deno.test("overview: a member that hangs does not hold up the others", async () => {
+Deno.test("overview: a member that hangs does not delay the reports of the others", async () => {
   const ring = ringOf(3);
   const [own, second, third] = ring.members.map(({ id }) => id) as [string, string, string];
   const news = ring.members.map(({ id: node }) => ({ node, liveness: "alive", incarnation: 0, silentMs: 0 }));

@@ -1,7 +1,4 @@
-/**
- * Finds the problems of a node, and the commands that help. Pure. Each function below looks for one problem, in the
- * facts that `health.ts` collects.
- */
+/** Finds the problems of a node, and the commands that help. Each function looks for one kind of problem. */
 
 import type { Liveness } from "../gossiper/rumour.ts";
 import type { HintTarget } from "../handoff/protocol.ts";
@@ -9,19 +6,8 @@ import type { NodeId } from "../objects/ids.ts";
 import { isStaying } from "../ring_manager/moves.ts";
 import { effectiveQuorum, type Member, ownersOf, type Ring, underReplicated } from "../ring_manager/ring.ts";
 import { LIMITS } from "../runtime/limits.ts";
-import {
-  are,
-  counted,
-  follow,
-  isHere,
-  nextAddress,
-  replaceAt,
-  resume,
-  run,
-  split,
-  startAgain,
-} from "./advice.ts";
-import type { Finding, Help, ProblemCode } from "./verdict.ts";
+import { addNode, are, counted, follow, nextAddress, replaceAt, resume, run, startAgain } from "./advice.ts";
+import { type Finding, type Help, type ProblemCode, worstFirst } from "./verdict.ts";
 
 /** How this node reaches a member. `unreachable`: gossip says that it is alive, but there is no connection to it. */
 export type Reach = Liveness | "unreachable";
@@ -34,13 +20,13 @@ export interface Facts {
   readonly quorum: { readonly r: number; readonly w: number; readonly sloppy: boolean };
   readonly reach: ReadonlyMap<NodeId, Reach>;
   readonly isStopping: boolean;
-  /** The seeds that this node asks to admit it, and their last refusal; null if it is in its cluster. */
+  /** The seeds that this node asks to admit it, and their last refusal; null if this node is a member already. */
   readonly asks: { readonly seeds: readonly string[]; readonly refusal: Refused | null } | null;
   readonly isFenced: boolean;
-  /** Whether this node's answers count for reads: see `actors/node/trust.ts`. */
+  /** Whether this node's answers to reads count towards R: see `actors/node/trust.ts`. */
   readonly isConfirmed: boolean;
   readonly votes: boolean;
-  /** Why writes are refused: `full: …` or `poisoned: …`. */
+  /** Why the replica store (`store`) or other files (`others`) take no writes: `full: …` or `poisoned: …`. */
   readonly refusing: { readonly store: string | null; readonly others: string | null };
   readonly damagedFiles: number;
   readonly incomplete: ReadonlySet<number>;
@@ -48,7 +34,7 @@ export interface Facts {
   readonly clockAheadMs: number | null;
   readonly seeds: readonly string[];
   readonly isPaused: boolean;
-  /** Recent requests. Failures are counted by code. */
+  /** Recent requests. Failures are counted by error code. */
   readonly requests: { readonly answered: number; readonly failed: Readonly<Record<string, number>> };
 }
 
@@ -58,14 +44,14 @@ export interface Refused {
   readonly message: string;
 }
 
-/** Without a time server, a smaller difference between clocks is normal. */
+/** A smaller difference between the clocks is not reported: it is normal without a time server. */
 const CLOCK_MS = 5_000;
-/** Until this time has passed, a node without a connection is probably reconnecting. */
+/** A broken connection is reported only after this time, because most nodes reconnect sooner. */
 const RECONNECT_MS = 5_000;
 const VOTE_MS = 5_000;
-/** Hints for a member that is alive should be delivered within this time. */
+/** If a member is alive, but hints for it are still not delivered after this time, this is reported. */
 const HINTS_MS = 60_000;
-/** Failures are reported if at least one of this many recent requests has failed. */
+/** Failures are reported only after 10 recent requests, and only if at least 1 in 10 has failed. */
 const FEW_REQUESTS = 10;
 
 export function findProblems(facts: Facts): Finding[] {
@@ -88,11 +74,7 @@ export function findProblems(facts: Facts): Finding[] {
     paused(facts),
     tooFewMembers(facts),
   ].filter((one) => one !== null);
-  return [...found.filter(isFailure), ...found.filter((one) => !isFailure(one))];
-}
-
-function isFailure({ severity }: Finding): boolean {
-  return severity === "failing";
+  return worstFirst(found);
 }
 
 function failing(code: ProblemCode, message: string, help: readonly Help[]): Finding {
@@ -113,27 +95,30 @@ function stopping(facts: Facts): Finding | null {
   return failing("stopping", "this node is stopping: it takes no new requests", help);
 }
 
-function notLetIn({ asks, address }: Facts): Finding | null {
+function notLetIn({ asks, address, directory }: Facts): Finding | null {
   if (asks === null) return null;
   const { seeds, refusal } = asks;
   const [seed = ""] = refusal === null ? seeds : [refusal.by];
+  const port = address.slice(address.lastIndexOf(":") + 1);
   if (refusal?.code === "address-taken") {
-    const { port } = split(address);
     const message =
       `this node refuses writes: it is not in the cluster at ${seed}, but its address ${address} belongs to a ` +
       "member there";
-    return failing("not-let-in", message, [
-      {
-        purpose: "wrong directory? stop this node, and start it with the right one",
-        command: `denamo server -p ${port} --storage-path DIR`,
-      },
-      replaceAt(address, address, seed, "data lost? let this node take that member's place"),
-    ]);
+    const purpose = "wrong directory? stop this node, and start it with the right one";
+    const restart = { purpose, command: `denamo server -p ${port} --seeds ${seed} --storage-path DIR` };
+    const takeOver = replaceAt(address, address, seed, "data lost? let this node take that member's place");
+    return failing("not-let-in", message, [restart, takeOver]);
   }
   const why = refusal === null ? `no answer from ${seeds.join(", ")}` : `${refusal.by}: ${refusal.message}`;
   const message =
     `this node has not joined the cluster yet; it keeps trying, and refuses writes until then (${why})`;
-  return failing("not-let-in", message, [run("health", seed, "see whether that node is well")]);
+  // If this node's settings differ from those of the cluster, the refusal ends with the right command-line flag.
+  const [flag] = refusal?.code === "mismatch" ? /--[\w-]+ [\w.-]+$/.exec(refusal.message) ?? [] : [];
+  const help = flag === undefined ? run("health", seed, "see whether that node is well") : {
+    purpose: `stop this node, remove ${directory} (it has no keys), and start the node again with`,
+    command: `denamo server -p ${port} --seeds ${seed} ${flag}`,
+  };
+  return failing("not-let-in", message, [help]);
 }
 
 /** Finds partitions for which requests fail, because too few replicas can serve them. */
@@ -152,7 +137,7 @@ function noQuorum(facts: Facts): Finding | null {
     const isRead = (member: Member) =>
       isThere(member) && (member.id !== node || isConfirmed && !facts.incomplete.has(partition));
     if (owners.filter(isRead).length < Math.min(r, owners.length)) reads.add(partition);
-    // While a partition moves, no stand-ins count for its owners (`coordinator/write_quorum.ts`).
+    // While a partition moves, acknowledgements of stand-ins do not count towards W: see `write_quorum.ts`.
     const mayStandIn = quorum.sloppy && others.length === 0;
     const spare = mayStandIn ? standIns.size - owners.filter((member) => standIns.has(member)).length : 0;
     const isWritten = (list: readonly Member[]) =>
@@ -170,7 +155,7 @@ function noQuorum(facts: Facts): Finding | null {
   return failing("no-quorum", `${which} ${what}: too few replicas can serve`, [...help, ...ownHelp]);
 }
 
-/** The other checks do not find every cause of failures, for example full disks of two other members. */
+/** Reports failed requests whose cause the other checks do not find, for example full disks of two other members. */
 function requestsFail({ requests: { answered, failed }, address }: Facts): Finding | null {
   const codes = Object.keys(failed).filter((code) => failed[code]! > 0);
   const failures = codes.reduce((sum, code) => sum + failed[code]!, 0);
@@ -191,19 +176,17 @@ function writesHeldUp({ isFenced, asks, address }: Facts): Finding | null {
 
 // --- this node needs attention ---------------------------------------------------------------------------------
 
-/** The store and the journal are usually on one disk. So the same problem is reported only once. */
+/** The store and the journal are usually on one disk. So if both report a full disk, the verdict shows it only once. */
 function refusals({ refusing: { store, others }, directory }: Facts): Finding[] {
   const found: Finding[] = [];
   for (const [what, why] of [["the store", store], ["this node's journal", others]] as const) {
     if (why === null) continue;
     const code = why.startsWith("full") ? "disk-full" : "poisoned";
     if (found.some((one) => one.code === code)) continue;
+    const restart = "restart this node; if it happens again, stop it and check its data";
     const help = code === "disk-full"
       ? { purpose: "make room; no restart is needed", command: `df -h ${directory}` }
-      : {
-        purpose: "restart this node; if it happens again, stop it and check its data",
-        command: `denamo storage verify ${directory}`,
-      };
+      : { purpose: restart, command: `denamo storage verify ${directory}` };
     found.push(degraded(code, `${what} takes no writes (${why})`, [help]));
   }
   return found;
@@ -270,13 +253,15 @@ function members(facts: Facts): Finding[] {
       return [{ ...degraded("member-unreachable", message, help), member: address, graceMs: RECONNECT_MS }];
     }
     const message = way === "down" ? `${address} is down` : `${address} does not answer`;
+    const empty = `if its disk is lost, start it empty with --seeds ${own}; then type`;
+    const replace = replaceAt(address, address, own, empty);
     const remove = run(`force-remove ${address}`, own, "if it will not come back, remove it");
-    const help = [startAgain(address), ...way === "down" && hasMajority(facts) ? [remove] : []];
+    const help = [startAgain(address), ...way === "down" && hasMajority(facts) ? [replace, remove] : []];
     return [{ ...degraded("member-down", message, help), member: address }];
   });
 }
 
-/** Without news of a member, it counts as alive, as in the gossiper. */
+/** If there is no news of a member, it is assumed to be alive, as in the gossiper. */
 function reachOf({ node, reach }: Facts, id: NodeId): Reach {
   return id === node ? "alive" : reach.get(id) ?? "alive";
 }
@@ -340,8 +325,5 @@ function tooFewMembers({ ring, address, asks, seeds }: Facts): Finding | null {
   const { members, n } = ring;
   const copies = members.length === 1 ? "1 copy of each key is" : `${members.length} copies of each key are`;
   const message = `only ${copies} kept instead of ${n}: the cluster has ${counted(members.length, "member")}`;
-  const { host, port } = split(nextAddress(ring, seeds));
-  const onHost = isHere(host) ? "" : ` on ${host}`;
-  const help = [{ purpose: `add a node${onHost}`, command: `denamo server -p ${port} --seeds ${address}` }];
-  return degraded("under-replicated", message, help);
+  return degraded("under-replicated", message, [addNode(nextAddress(ring, seeds), address)]);
 }

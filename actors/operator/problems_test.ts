@@ -42,8 +42,28 @@ Deno.test("problems: if a member already has this node's address, the first advi
   const refusal = { by: "127.0.0.1:3002", code: "address-taken", message: "" };
   const [taken] = findProblems({ ...WELL, asks: { seeds: [], refusal } });
   assertEquals(taken?.help.map(({ command }) => command), [
-    "denamo server -p 3001 --storage-path DIR",
+    "denamo server -p 3001 --seeds 127.0.0.1:3002 --storage-path DIR",
     "denamo replace 127.0.0.1:3001 -p 3001 --known-cluster-node 127.0.0.1:3002",
+  ]);
+});
+
+Deno.test("problems: if this node's cluster name is wrong, the advice has the right one", () => {
+  const refusal = {
+    by: "127.0.0.1:3002",
+    code: "mismatch",
+    message: "a in the cluster, b here; use --cluster a",
+  };
+  const [differs] = findProblems({ ...WELL, asks: { seeds: [], refusal } });
+  const commands = differs?.help.map(({ command }) => command);
+  assertEquals(commands, ["denamo server -p 3001 --seeds 127.0.0.1:3002 --cluster a"]);
+});
+
+Deno.test("problems: if a member is down, the advice covers a short absence, a lost disk and a lost machine", () => {
+  const [down] = findProblems({ ...WELL, reach: new Map([[MEMBERS[2]!.id, "down"]]) });
+  assertEquals(down?.help.map(({ command }) => command), [
+    "denamo health -p 3003",
+    "denamo replace 127.0.0.1:3003 -p 3003 --known-cluster-node 127.0.0.1:3001",
+    "denamo force-remove 127.0.0.1:3003 -p 3001",
   ]);
 });
 

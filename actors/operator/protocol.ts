@@ -1,7 +1,4 @@
-/**
- * The questions and commands that people and tools send to a node. Replies are plain data, ready for JSON or
- * MessagePack.
- */
+/** The questions and commands that people and tools send to a node. Replies are plain data, ready for JSON. */
 
 import type { ProcessFigures } from "../runtime/real/process.ts";
 import type { Span, TraceExportStatus } from "../runtime/tracing.ts";
@@ -36,12 +33,12 @@ export type MemberState = Member & {
   readonly silentMs: number;
 };
 
-/** Answer to `cluster-state`. */
+/** The cluster as this node sees it: the answer to `clusterState`. */
 export type ClusterState = {
   readonly cluster: string;
   readonly clusterId: string;
   readonly ring: { readonly epoch: number; readonly checksum: number };
-  /** N, R and W are lower than configured in a small cluster. `sloppy`: whether stand-ins count for replicas. */
+  /** N, R and W are lower than configured if members are too few. `sloppy`: whether stand-ins count for replicas. */
   readonly quorum: { readonly n: number; readonly r: number; readonly w: number; readonly sloppy: boolean };
   readonly underReplicated: boolean;
   readonly members: readonly MemberState[];
@@ -55,18 +52,18 @@ export type RingView = {
   readonly owners: readonly (readonly number[])[];
 };
 
-/** One actor in `status`. */
+/** An actor in the node's status report. */
 export type ActorStatus = {
   readonly name: string;
   readonly restarts: number;
   readonly waiting: number;
-  /** Messages since the node started. */
+  /** Messages that the actor has handled since the node started. */
   readonly handled: number;
   /** Messages that were refused because the mailbox was full. */
   readonly refused: number;
 };
 
-/** Answer to `status`. */
+/** The node's status report: the answer to `status`. */
 export type NodeStatus = {
   readonly version: string;
   readonly node: NodeId;
@@ -101,7 +98,7 @@ export type NodeStatus = {
   readonly process: ProcessFigures | null;
   readonly traces: TraceExportStatus | null;
   readonly access: { readonly users: number; readonly ageMs: AccessStatus["ageMs"] };
-  /** Messages to actors that do not exist, and to members that could not be reached. */
+  /** Messages that were lost: to actors that do not exist, and to members that could not be reached. */
   readonly messages: { readonly deadLetters: number; readonly lostToPeers: number };
   readonly connections: { readonly clients: number; readonly peers: number };
   readonly actors: readonly ActorStatus[];
@@ -116,7 +113,7 @@ export type PartitionState = PartitionHealth & {
 /** Answer to `partitions`. The partitions are sorted by number. */
 export type PartitionsView = { readonly epoch: number; readonly partitions: readonly PartitionState[] };
 
-/** The change is refused if the ring no longer has this epoch, for which it was planned. */
+/** The epoch of the ring for which a change was planned. If the ring has another epoch now, the change is refused. */
 export type Planned = { readonly epoch?: number };
 
 /** Answer to `join`. */
@@ -138,7 +135,7 @@ export type Candidate = Planned & {
   readonly isFirst?: boolean;
 };
 
-/** `partitions`: how many still have to move. */
+/** The outcome of a membership change. `partitions`: how many still have to move. */
 export type ChangeOutcome =
   | { readonly ok: true; readonly epoch: number; readonly partitions: number }
   | Refusal;
@@ -166,13 +163,13 @@ export type Preview = {
   /** How many bytes must be copied, approximately. */
   readonly bytes: number;
   readonly estimateMs: number;
-  /** For people: what will be wrong after the change, and why it is impossible now. */
+  /** For people: disadvantages of the change, such as too few replicas, and why the change is impossible now. */
   readonly violations: readonly string[];
 } | Refusal;
 
 /** The progress of a membership change. */
 export type MovesView = {
-  /** The epoch of the first ring of the change. */
+  /** The epoch of the ring with which the change began. */
   readonly since: number;
   readonly joining: NodeId | null;
   readonly leaving: NodeId | null;
@@ -188,7 +185,7 @@ export type MovesView = {
   readonly hintsLeft: number | null;
 };
 
-/** Answer to `admit`: the encoded new ring (`ring_codec.ts`), and the member's rounds of tombstone collection. */
+/** Answer to `admit`: the new ring (see `ring_codec.ts`), and the last round numbers of tombstone collection. */
 export type AdmitOutcome =
   | { readonly ok: true; readonly ring: Uint8Array; readonly collection: Said }
   | Refusal;
@@ -196,11 +193,9 @@ export type AdmitOutcome =
 /** The questions and commands that the operator accepts from people, tools and other nodes. */
 export type OperatorProtocol = {
   status: [Record<never, never>, NodeStatus];
-  /** The verdict of `status`, with less work for the node. */
+  /** Returns only the verdict on the node's health. This is less work for the node than `status`. */
   health: [Record<never, never>, Verdict];
-  /** The state of the cluster, as this node sees it. */
   clusterState: [Record<never, never>, ClusterState];
-  /** The state of the cluster, with the reports of all members about themselves. */
   overview: [Record<never, never>, Overview];
   ring: [Record<never, never>, RingView];
   partitions: [Record<never, never>, PartitionsView];
@@ -210,11 +205,11 @@ export type OperatorProtocol = {
   replace: [{ known: string; old: NodeId } & Planned, JoinOutcome];
   /** Makes this node hand over its data and leave the cluster. */
   leave: [Planned, ChangeOutcome];
-  /** Removes a member that will not come back. `alive`: even if this node considers it alive. */
+  /** Removes a member that will not come back. `alive`: removes the member even if this node considers it alive. */
   forceRemove: [{ id: NodeId; alive?: boolean } & Planned, ChangeOutcome];
   /** Cancels the membership change under way. Partitions that still have their old owners keep them. */
   cancel: [Record<never, never>, ChangeOutcome];
-  /** Lets restored members vote again: see `restore_votes.ts`. */
+  /** Lets members that were restored from a backup vote again: see `restore_votes.ts`. */
   restoreVotes: [Record<never, never>, VotesOutcome];
   preview: [PreviewRequest, Preview];
   /** Sent by a node that wants to join this node's cluster. */
@@ -222,7 +217,7 @@ export type OperatorProtocol = {
   /** Starts a backup to an empty or new directory on this node's machine. */
   backup: [{ directory: string }, BackupBegun];
   backupProgress: [{ number: number }, BackupProgress];
-  /** The steps of a traced request at this node, as far as it remembers them. */
+  /** The steps of a traced request at this node, as far as the node remembers them. */
   trace: [{ id: string }, readonly Span[]];
   /** Lists keys of the cluster. A user gets only keys that he may read. */
   keys: [ListRequest, Listed | Failure];
@@ -233,15 +228,15 @@ export type OperatorProtocol = {
   background: [{ set: BudgetSettings | null }, BudgetStatus];
 };
 
-/** The messages of the operator from outside, and those from its own cluster and node. */
+/** All messages to the operator. Some of them may be sent only by members of this node's cluster. */
 export type OperatorActorProtocol = OperatorProtocol & {
-  /** A short report for other members. */
+  /** Returns a short report about this node. Sent by other members. */
   summary: [Record<never, never>, NodeSummary];
-  /** A vote on the next ring has blocked client writes for too long: end it. Local only. */
+  /** A vote on the next ring has blocked client writes for too long: end it. Sent only by this node. */
   inquire: [Record<never, never>, void];
-  /** A node of another cluster has connected to this node, which is alone in its own: see `rejoin`. Local only. */
+  /** A node of another cluster has connected to this node, which is alone: see `rejoin`. Sent only by this node. */
   courted: [{ known: string }, void];
-  /** Check whether this node still has the address of a member of another cluster. Sent by a timer. */
+  /** Check whether this node's address still belongs to a member of another cluster. Sent by a timer. */
   lookAgain: [Record<never, never>, void];
   /** Ask again for the outcome of this node's request to join a cluster. Sent by a timer. */
   askAgain: [{ waitMs: number }, void];

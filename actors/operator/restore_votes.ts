@@ -1,10 +1,11 @@
 /**
  * Lets members that were restored from a backup vote again.
  *
- * They may have forgotten a vote. If most members were restored, no membership change can get a majority. They may vote
- * again if all members answer and have the same ring. Then the next vote finds every earlier vote that one of them
- * remembers. But a node that joined after the backups were made may remember other votes, and the restored members do
- * not know it. Only people can know that no such node is running, so they must give this command.
+ * A restored member may have forgotten a vote that it gave after the backup, so it does not vote any more. If most
+ * members were restored, no membership change can get a majority. Restored members may vote again if all members answer
+ * and have the same ring. Then the next vote finds every earlier vote that one of them remembers. But a node that
+ * joined after the backups were made may remember other votes, and the restored members do not know that node. Only
+ * people can know that no such node is running, so they must give this command.
  *
  * The command is refused while a majority still votes. Then each member that does not vote can be replaced.
  */
@@ -23,10 +24,9 @@ export async function restoreVotes(self: Operator): Promise<VotesOutcome> {
   const ring = await currentRing(self);
   const digest = ringDigest(ring);
   const managerOf = (node: NodeId) => self.context.ref<RingManagerProtocol>({ node, actor: "ring_manager" });
-  const voters = await Promise.all(ring.members.map(async ({ id }) => ({
-    id,
-    answer: await managerOf(id).ask("voter", {}, ASK).catch(() => null),
-  })));
+  const voters = await Promise.all(ring.members.map(async ({ id }) => (
+    { id, answer: await managerOf(id).ask("voter", {}, ASK).catch(() => null) }
+  )));
   const silent = voters.filter(({ answer }) => answer === null).map(({ id }) => id);
   if (silent.length > 0) {
     const who = addressesOf(self, ring, silent);

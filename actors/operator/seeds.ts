@@ -10,8 +10,8 @@
  *
  * The idea: a node asks each seed for its id, and so recognises itself. A node that is the first in its own list founds
  * the cluster, unless one of the seeds belongs to a cluster already. If two nodes look for their seeds at the same
- * time, the one with the weaker claim (`goesFirst`) waits, joins the other one, and founds no cluster in the same
- * round. Each node accepts connections before it asks its seeds, so at least one of the two finds the other.
+ * time, `goesFirst` decides which of them may found a cluster. The other node waits, and then joins it. Each node
+ * accepts connections before it asks its seeds, so at least one of the two finds the other.
  *
  * A member that cannot reach another one asks the seeds for their current addresses. So the members find each other
  * again even if all their addresses have changed.
@@ -21,21 +21,22 @@ import type { ReplicaStoreProtocol } from "../replica_store/protocol.ts";
 import type { RingManagerProtocol } from "../ring_manager/protocol.ts";
 import type { Ring } from "../ring_manager/ring.ts";
 import { AskError } from "../runtime/protocol.ts";
+import { errorMessage } from "../runtime/supervisor.ts";
 import { join } from "./join.ts";
 import { currentRing } from "./moving.ts";
 import { AFTER_YOU, ASK, type LinksProtocol, type Operator } from "./options.ts";
 import type { Refused } from "./problems.ts";
 
-/** The first delay before a node asks its seeds again. It doubles each time, up to the limit below. */
+/** The first delay before a node asks its seeds again. It doubles each time, up to `SEEK_MAX_MS`. */
 const SEEK_MIN_MS = 500;
 const SEEK_MAX_MS = 15_000;
 /** Nodes that start together find each other within this time. If it takes longer, the log warns. */
 const START_MS = 10_000;
 
 export class Seeds {
-  /** The last log message about the seeds. It is not repeated. */
+  /** The last log message about the seeds. The same message is not logged twice in a row. */
   #complaint = "";
-  /** When this node first failed to join the cluster of a seed; null if it is in its cluster. */
+  /** When this node first failed to join a seed's cluster; null if it has joined or founded a cluster. */
   #apartSinceMs: number | null = null;
 
   constructor(readonly self: Operator) {
@@ -56,7 +57,7 @@ export class Seeds {
         if (candidacy.isSeeking) await this.#findCluster();
       }
     } catch (error) {
-      // One of this node's own actors is restarting. The next round tries again.
+      // One of this node's own actors is restarting. The node will ask the seeds again.
       if (!(error instanceof AskError)) throw error;
     }
     const jitter = 0.5 + context.environment.random.next() / 2;
@@ -108,14 +109,14 @@ export class Seeds {
     const { context, candidacy, options: { node, seeds, others, member } } = this.self;
     const store = context.ref<ReplicaStoreProtocol>("replica_store");
     const { holdsData } = await store.ask("fence", { raised: true, ifEmpty: true }, ASK);
-    const answers = await Promise.all(seeds.map((seed) => others.identify(seed).catch(messageOf)));
+    const answers = await Promise.all(seeds.map((seed) => others.identify(seed).catch(errorMessage)));
     const isSelf = (index: number) => {
       const answer = answers[index]!;
       return seeds[index] === member.address || typeof answer !== "string" && answer.node === node;
     };
     const isFirst = isSelf(0);
     candidacy.hasGivenWay = false;
-    // A node that holds data cannot join another one. Without a claim, it never promises to do so.
+    // `claim` decides which of two nodes joins the other. It is null if this node holds data, and so cannot join.
     candidacy.claim = holdsData ? null : { node, isFirst };
     let isFree = true;
     let haveAllAnswered = true;
@@ -154,14 +155,10 @@ export class Seeds {
   }
 }
 
-/** The weight of an objection that does not disappear by itself. */
+/** If a refusal has this weight, waiting does not help, so the node logs a warning at once. */
 const LASTING = 2;
 
-/** The verdict shows the objection with the highest weight. */
+/** How important it is that people learn of a refusal. `status` shows only the most important one. */
 function weightOf({ code }: Refused): number {
   return code === "busy" ? 0 : code === "unreachable" ? 1 : LASTING;
-}
-
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }

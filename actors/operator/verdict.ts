@@ -1,9 +1,4 @@
-/**
- * The verdict on a node: its problems, how long each has existed, and the commands that help. Pure.
- *
- * `problems.ts` finds the problems at one moment. {@link Memory} adds how long each has existed, and leaves out
- * problems that are normal for a short time.
- */
+/** The verdict on a node: its problems, how long each has existed, and the commands that help. */
 
 /** `degraded`: the node serves requests, but something needs attention. `failing`: some or all requests fail. */
 export type Severity = "healthy" | "degraded" | "failing";
@@ -11,7 +6,7 @@ export type Severity = "healthy" | "degraded" | "failing";
 /** A command that helps with a problem, and its purpose in words. */
 export type Help = { readonly purpose: string; readonly command: string };
 
-/** Programs can rely on these codes. */
+/** The kinds of problems. Programs can rely on these codes. */
 export type ProblemCode =
   | "stopping"
   | "not-let-in"
@@ -47,12 +42,13 @@ export type Problem = {
   readonly help: readonly Help[];
 };
 
-/** The worst problem is the first one, and gives the severity. */
+/** The problems begin with the worst one, which determines the severity. */
 export type Verdict = { readonly severity: Severity; readonly problems: readonly Problem[] };
 
 /** A problem found at one moment. If it is normal for a short time, it is reported only after `graceMs`. */
 export type Finding = Omit<Problem, "forMs"> & { readonly graceMs?: number };
 
+/** Remembers since when each problem exists, and leaves out problems that are normal for a short time. */
 export class Memory {
   readonly #since = new Map<string, number>();
 
@@ -69,6 +65,11 @@ export class Memory {
     });
     return { severity: problems[0]?.severity ?? "healthy", problems };
   }
+}
+
+/** Returns the problems in the same order, but first those that make requests fail. */
+export function worstFirst<P extends Pick<Problem, "severity">>(problems: readonly P[]): P[] {
+  return problems.toSorted((a, b) => Number(b.severity === "failing") - Number(a.severity === "failing"));
 }
 
 function keyOf({ code, member }: Finding): string {

@@ -1,6 +1,5 @@
 /** The operator's answers to questions about the node, the cluster and a key. */
 
-import type { GossiperProtocol } from "../gossiper/protocol.ts";
 import {
   effectiveQuorum,
   partitionOf,
@@ -20,29 +19,18 @@ import { toHex } from "../runtime/bytes.ts";
 import { sleep } from "../runtime/periodic.ts";
 import { explainAnswer, type Explanation, type ReplicaExplanation } from "./explain_answer.ts";
 import type { Health } from "./health.ts";
-import { currentRing, movesView } from "./moving.ts";
+import { currentRing, memberNews, movesView } from "./moving.ts";
 import { ASK, isCandidate, type Operator } from "./options.ts";
 import { flowsOf, type NodeSummary, type Overview, type Reports } from "./overview.ts";
-import type {
-  ClusterState,
-  NodeStatus,
-  OperatorActorProtocol,
-  PartitionState,
-  PartitionsView,
-  RingView,
-} from "./protocol.ts";
+import type { ClusterState, NodeStatus, OperatorActorProtocol, PartitionState } from "./protocol.ts";
 
-/** How long an overview waits for reports. Later ones count for the next overview. */
+/** How long an overview waits for the reports of members. Reports that arrive later are used for the next overview. */
 const WAIT_MS = 300;
 const REPORT = { timeoutMs: 2_000 };
-/** For this long, a summary or an overview is used again, because many members may ask at the same time. */
+/** The same summary or overview is returned for this long, because many members or users may ask for it at once. */
 export const FRESH_MS = 900;
 
 type DoorProtocol = { describe: [Record<never, never>, { clients: number }] };
-
-function memberNews({ context }: Operator) {
-  return context.ref<GossiperProtocol>("gossiper").ask("describe", {}, ASK);
-}
 
 export async function status(self: Operator, health: Health): Promise<NodeStatus> {
   const { options, context, candidacy } = self;
@@ -144,7 +132,7 @@ export async function clusterState(self: Operator, ring: Ring): Promise<ClusterS
   };
 }
 
-/** Asks some members for their reports. A member that hangs does not hold up the overview. */
+/** Asks some members for their reports, and does not wait long for members that do not answer. */
 export async function overview(self: Operator, reports: Reports): Promise<Overview> {
   const { context: { ref, environment: { clock } }, options: { node } } = self;
   const ring = await currentRing(self);
@@ -169,12 +157,12 @@ async function changeOf(self: Operator, ring: Ring): Promise<Overview["change"]>
   return { ...moves, flows: flowsOf(movesBetween(ring, { ...ring, owners })) };
 }
 
-export async function ringView(self: Operator): Promise<RingView> {
+export async function ringView(self: Operator) {
   const ring = await currentRing(self);
   return { ...ringDigest(ring), members: self.options.addresses.located(ring.members), owners: ring.owners };
 }
 
-export async function partitionsView(self: Operator): Promise<PartitionsView> {
+export async function partitionsView(self: Operator) {
   const { context } = self;
   const { epoch } = await currentRing(self);
   const health = await context.ref<AntiEntropyProtocol>("anti_entropy").ask("partitions", {}, ASK);

@@ -4,11 +4,8 @@
  * stand-in is lost together with its hints, or if a disk damages a record that nobody reads.
  *
  * In each round this node asks every other owner for the digests of the partitions that they share. If a digest differs
- * from its own, the two owners exchange the objects that differ (`exchange.ts`), one partition at a time. The budget
- * for background work limits the speed.
- *
- * An exchange repairs both owners. Still, each of them starts its own comparison, because it must know when its copy
- * was last complete. The second comparison costs little, because it finds no difference.
+ * from its own, the two owners exchange the objects that differ (`exchange.ts`), one partition at a time. This repairs
+ * both of them. Still, each owner makes its own comparisons, because it must know when its copy was last complete.
  */
 
 import type { NodeId } from "../objects/ids.ts";
@@ -20,18 +17,18 @@ import type { Budget } from "./budget.ts";
 import { DIGEST_BYTES } from "./digest.ts";
 import { between, exchange, isEqual, rootsOf } from "./exchange.ts";
 
-/** The part of `status` about anti-entropy. The counters are 0 when the actor starts. */
+/** The part of the node's status report about anti-entropy. The counters are 0 when the actor starts. */
 export type RepairStatus = {
   readonly partitions: number;
-  /** How many of them have not been found complete since the start. */
+  /** Partitions that were not yet compared successfully with all other owners since the actor started. */
   readonly unknown: number;
-  /** The time since the partition with the oldest success was found complete; null if there was no success. */
+  /** The longest time since a partition was last compared successfully; null if none was. */
   readonly oldestWholeMs: number | null;
-  /** Successful exchanges. Comparisons that found no difference do not count. */
+  /** How often differences between two owners were repaired. Comparisons without a difference do not count. */
   readonly exchanges: number;
   /** Failed comparisons and exchanges: an owner did not answer, the ring changed, or something was damaged. */
   readonly failures: number;
-  /** Keys for which at least one side received something new. */
+  /** Keys for which at least one of the two owners received something new. */
   readonly keysRepaired: number;
   readonly bytesExchanged: number;
 };
@@ -39,7 +36,7 @@ export type RepairStatus = {
 /** A partition that this node shares with other owners. */
 export type PartitionHealth = {
   readonly partition: number;
-  /** The time since the partition was last found complete; null if it was not since the start. */
+  /** The time since the partition was last compared successfully with all other owners; null: not yet. */
   readonly wholeMs: number | null;
 };
 
@@ -53,10 +50,7 @@ export type AntiEntropyProtocol = {
 /** Decisions that a test can replace to plant a bug. */
 export const ANTI_ENTROPY_CORE = { partnersOf, exchange, isEqual };
 
-/**
- * The other owners with which this node compares its copy of a partition. There are none while the partition moves: its
- * new owners still lack most of the data then, and get it by a verified copy.
- */
+/** Returns the owners to compare a partition with: none while the partition moves, because it is still being copied. */
 function partnersOf(ring: Ring, partition: number, node: NodeId): readonly NodeId[] {
   const placed = ownersOf(ring, partition);
   const owners = placed.others.length === 0 ? placed.owners.map(({ id }) => id) : [];
@@ -70,7 +64,7 @@ export interface AntiEntropyOptions {
   readonly core: typeof ANTI_ENTROPY_CORE;
 }
 
-/** The pause between two rounds. It varies at random by up to a quarter. */
+/** The pause between two rounds of anti-entropy. It varies at random by up to a quarter. */
 const ROUND_MS = 2_000;
 
 export function antiEntropy(options: AntiEntropyOptions): ActorSpec<AntiEntropyProtocol> {
@@ -89,84 +83,92 @@ export function antiEntropy(options: AntiEntropyOptions): ActorSpec<AntiEntropyP
   };
 }
 
-/** A partition that this node shares, with a pair for each other owner. */
-interface Shared {
+/** A partition, and another owner of it. `name` identifies the pair. */
+interface Pair {
   readonly partition: number;
-  readonly pairs: readonly { readonly partition: number; readonly owner: NodeId; readonly name: string }[];
+  readonly owner: NodeId;
+  readonly name: string;
 }
 
 class AntiEntropy {
-  /** Maps each pair ({@link pairOf}) to the time at which the last successful comparison began. */
+  /** Maps the name of each pair to the start of its last successful comparison. */
   readonly #comparedAt = new Map<string, number>();
-  #shared: { readonly ring: Ring | null; readonly partitions: readonly Shared[] } = {
-    ring: null,
-    partitions: [],
-  };
+  #ring: Ring | null = null;
+  /** The pairs of each partition that this node shares with other owners in `#ring`. */
+  #shared: readonly (readonly Pair[])[] = [];
   readonly #counts = { exchanges: 0, failures: 0, keysRepaired: 0, bytesExchanged: 0 };
 
   constructor(readonly options: AntiEntropyOptions, readonly context: ActorContext<AntiEntropyProtocol>) {}
 
   async round(): Promise<void> {
     const { epoch } = this.options.ring();
-    const pairs = this.#partitions().flatMap(({ pairs }) => pairs);
-    for (const [owner, some] of Map.groupBy(pairs, ({ owner }) => owner)) {
-      const partitions = some.map(({ partition }) => partition);
-      for (let first = 0; first < partitions.length; first += TREE_ITEMS) {
-        await this.#compare(epoch, owner, partitions.slice(first, first + TREE_ITEMS));
+    for (const [owner, some] of Map.groupBy(this.#pairs().flat(), ({ owner }) => owner)) {
+      for (let first = 0; first < some.length; first += TREE_ITEMS) {
+        await this.#compare(epoch, owner, some.slice(first, first + TREE_ITEMS));
       }
     }
   }
 
   describe(): RepairStatus {
-    const health = this.partitions();
-    const known = health.flatMap(({ wholeMs }) => wholeMs === null ? [] : [wholeMs]);
-    return {
-      partitions: health.length,
-      unknown: health.length - known.length,
-      oldestWholeMs: known.length === 0 ? null : known.reduce((a, b) => Math.max(a, b)),
-      ...this.#counts,
-    };
+    const shared = this.#pairs();
+    let unknown = 0;
+    let oldestAt = Infinity;
+    for (const pairs of shared) {
+      const at = this.#wholeAt(pairs);
+      if (at === -Infinity) unknown++;
+      else oldestAt = Math.min(oldestAt, at);
+    }
+    const oldestWholeMs = oldestAt === Infinity
+      ? null
+      : Math.round(this.context.environment.clock.now() - oldestAt);
+    return { partitions: shared.length, unknown, oldestWholeMs, ...this.#counts };
   }
 
   partitions(): PartitionHealth[] {
     const now = this.context.environment.clock.now();
-    return this.#partitions().map(({ partition, pairs }) => {
-      const at = Math.min(...pairs.map(({ name }) => this.#comparedAt.get(name) ?? -Infinity));
-      return { partition, wholeMs: at === -Infinity ? null : Math.round(now - at) };
+    return this.#pairs().map((pairs) => {
+      const at = this.#wholeAt(pairs);
+      return { partition: pairs[0]!.partition, wholeMs: at === -Infinity ? null : Math.round(now - at) };
     });
   }
 
-  #partitions(): readonly Shared[] {
-    const { core, node } = this.options;
-    const ring = this.options.ring();
-    if (this.#shared.ring !== ring) {
-      const partitions = ring.owners.map((_, partition) => ({
-        partition,
-        pairs: core.partnersOf(ring, partition, node)
-          .map((owner) => ({ partition, owner, name: pairOf(partition, owner) })),
-      })).filter(({ pairs }) => pairs.length > 0);
-      const names = new Set(partitions.flatMap(({ pairs }) => pairs.map(({ name }) => name)));
-      for (const name of this.#comparedAt.keys()) if (!names.has(name)) this.#comparedAt.delete(name);
-      this.#shared = { ring, partitions };
-    }
-    return this.#shared.partitions;
+  /** When a partition was last compared successfully with all other owners; `-Infinity`: not yet. */
+  #wholeAt(pairs: readonly Pair[]): number {
+    let at = Infinity;
+    for (const { name } of pairs) at = Math.min(at, this.#comparedAt.get(name) ?? -Infinity);
+    return at;
   }
 
-  async #compare(epoch: number, owner: NodeId, partitions: readonly number[]): Promise<void> {
+  #pairs(): readonly (readonly Pair[])[] {
+    const { core, node } = this.options;
+    const ring = this.options.ring();
+    if (this.#ring === ring) return this.#shared;
+    this.#shared = ring.owners.map((_, partition) => {
+      const others = core.partnersOf(ring, partition, node);
+      return others.map((owner) => ({ partition, owner, name: `${partition} ${owner}` }));
+    }).filter((pairs) => pairs.length > 0);
+    this.#ring = ring;
+    const names = new Set(this.#shared.flat().map(({ name }) => name));
+    for (const name of this.#comparedAt.keys()) if (!names.has(name)) this.#comparedAt.delete(name);
+    return this.#shared;
+  }
+
+  async #compare(epoch: number, owner: NodeId, pairs: readonly Pair[]): Promise<void> {
     const { core, budget } = this.options;
+    const partitions = pairs.map(({ partition }) => partition);
     await budget.spend(partitions.length * DIGEST_BYTES);
     const startedAt = this.context.environment.clock.now();
     const { ok, roots } = await rootsOf(this.context, owner, { epoch, partitions });
     if (ok) this.#counts.bytesExchanged += partitions.length * DIGEST_BYTES;
     else this.#counts.failures++;
-    for (const [i, partition] of partitions.entries()) {
+    for (const [i, pair] of pairs.entries()) {
       const isEqual = core.isEqual(roots[i]!);
-      if (isEqual === true) this.#comparedAt.set(pairOf(partition, owner), startedAt);
-      else if (isEqual === false) await this.#exchange(epoch, owner, partition);
+      if (isEqual === true) this.#comparedAt.set(pair.name, startedAt);
+      else if (isEqual === false) await this.#exchange(epoch, pair);
     }
   }
 
-  async #exchange(epoch: number, owner: NodeId, partition: number): Promise<void> {
+  async #exchange(epoch: number, { partition, owner, name }: Pair): Promise<void> {
     const { core, budget } = this.options;
     const startedAt = this.context.environment.clock.now();
     const { ok, ...figures } = await core.exchange({
@@ -176,13 +178,9 @@ class AntiEntropy {
     this.#counts.keysRepaired += figures.repaired;
     this.#counts.bytesExchanged += figures.bytes;
     this.#counts[ok ? "exchanges" : "failures"]++;
-    if (ok) this.#comparedAt.set(pairOf(partition, owner), startedAt);
+    if (ok) this.#comparedAt.set(name, startedAt);
     if (!ok || figures.repaired > 0) {
       this.context.log.debug("an exchange has ended", { partition, owner, ...figures });
     }
   }
-}
-
-function pairOf(partition: number, owner: NodeId): string {
-  return `${partition} ${owner}`;
 }

@@ -138,7 +138,7 @@ Deno.test("anti-entropy: owners exchange data only in partitions whose digests d
   await stop();
 });
 
-Deno.test("anti-entropy: if an exchange or an owner fails, the partition is not known to be complete", async () => {
+Deno.test("anti-entropy: if an exchange fails or an owner does not answer, the partition is not known to be complete", async () => {
   const { world, round, status, whole, lines, stop } = await begin();
   world.differing = [1];
   world.isBroken = true;
@@ -167,7 +167,7 @@ Deno.test("anti-entropy: if a partition leaves a node and returns, the node must
   await stop();
 });
 
-Deno.test("anti-entropy: of the comparisons with the other owners, the oldest shows when a partition was complete", async () => {
+Deno.test("anti-entropy: of the latest comparisons with each other owner, the oldest tells when a partition was last complete", async () => {
   const { world, round, whole, stop } = await begin({
     ...PAIRS,
     owners: [[0, 1, 2], [0, 1], [2, 0], [1, 2]],

@@ -1,8 +1,8 @@
 /**
  * The budget for all background work: hints, repair, anti-entropy, transfers and compaction (Dynamo, section 6.5).
  *
- * Background work calls {@link Budget.spend} before it transfers bytes, and continues when the promise resolves. The
- * requests for bytes are served in order. An operator can limit or pause background work.
+ * Background work calls {@link Budget.spend} before it transfers bytes, and continues when the promise resolves. These
+ * promises resolve in the order of the calls. An operator can limit or pause background work.
  *
  * If client requests take too long, the rate is halved. Otherwise it is raised in small steps, as in congestion
  * control. If several nodes slow each other down, their rates become about equal (Chiu and Jain 1989, "Analysis of the
@@ -13,20 +13,20 @@
 import type { Clock, Timer } from "../runtime/environment.ts";
 import { LIMITS } from "../runtime/limits.ts";
 
-/** The settings that an operator can change. */
+/** The settings for background work that an operator can change. */
 export type BudgetSettings = {
-  /** The most bytes per second. Null for the default, `LIMITS.backgroundBytesPerS`. */
+  /** The most bytes per second for background work. Null for the default, `LIMITS.backgroundBytesPerS`. */
   readonly mostBytesPerS: number | null;
   readonly isPaused: boolean;
 };
 
-/** The budget's part of `status`. */
+/** The budget's part of the node's status report. */
 export type BudgetStatus = BudgetSettings & {
-  /** The present rate. */
+  /** How many bytes per second background work may transfer now. */
   readonly bytesPerS: number;
-  /** Bytes spent since the start. */
+  /** Bytes that background work has taken from the budget since the node started. */
   readonly spentBytes: number;
-  /** Requests for bytes that are still waiting. */
+  /** Tasks that wait for permission to transfer bytes. */
   readonly waiting: number;
   /** The latency that 1 % of the client requests exceeded; null if there were too few requests. */
   readonly p99Ms: number | null;
@@ -39,25 +39,23 @@ interface Waiting {
   go(): void;
 }
 
-/** The budget for background work of one node. */
 export class Budget {
   readonly #latencies = new LatencyWindow();
   readonly #waiting: Waiting[] = [];
   #settings: BudgetSettings = { mostBytesPerS: null, isPaused: false };
   #bytesPerS: number = LIMITS.backgroundBytesPerS;
   #spentBytes = 0;
-  /** Bytes that can be transferred now. Negative after a large transfer, until enough time has passed. */
+  /** Bytes that can be transferred now. Negative for some time after a large transfer. */
   #purse = 0;
   #filledAt: number;
   #tickedAt: number;
   #timer: Timer | null = null;
 
-  /** @param decide sets the rate; a test can replace it to plant a bug */
+  /** @param decide calculates the rate for the next second; a test can replace it to plant a bug */
   constructor(readonly clock: Clock, readonly decide: typeof nextRate = nextRate) {
     this.#filledAt = this.#tickedAt = clock.now();
   }
 
-  /** Records how long a client request took. */
   observe(elapsedMs: number): void {
     this.#latencies.observe(elapsedMs, this.clock.now());
   }
@@ -67,7 +65,7 @@ export class Budget {
     return new Promise((go) => this.#enqueue({ sizeBytes, go }));
   }
 
-  /** Spends the bytes if that is possible without waiting. For work that the node will find again if it is skipped. */
+  /** Takes bytes from the budget if that needs no waiting. For work that the node will find again if it is skipped. */
   trySpend(sizeBytes: number): boolean {
     this.#tick();
     if (this.#settings.isPaused || this.#purse < 0 || this.#waiting.length > 0) return false;
@@ -76,9 +74,9 @@ export class Budget {
   }
 
   /**
-   * Returns the object with which compaction asks for bytes. Compaction calls `trySpend` again and again until the
-   * result is true. It does not wait for a promise, because it must continue without permission if it falls too far
-   * behind. The first call adds a request to the queue, and the result is false until this request is served.
+   * Returns the object with which compaction asks for permission to transfer bytes. The first `trySpend` adds a request
+   * to the queue, and later calls return true once this request is served. Compaction does not wait for a promise,
+   * because it must continue without permission if it falls too far behind.
    */
   asker(): { trySpend(sizeBytes: number): boolean } {
     let isWaiting = false;
@@ -110,7 +108,7 @@ export class Budget {
     };
   }
 
-  /** Called when the node stops. Serves all waiting requests. */
+  /** Called when the node stops. Lets all waiting tasks continue. */
   close(): void {
     this.#timer?.cancel();
     this.#timer = null;
@@ -128,7 +126,7 @@ export class Budget {
     return { leastBytesPerS, mostBytesPerS, targetMs: LIMITS.backgroundTargetMs };
   }
 
-  /** Serves waiting requests while there are bytes to spend, and sets a timer for the others. */
+  /** Serves waiting requests while the budget has bytes left, and sets a timer for the others. */
   #serve(): void {
     this.#timer?.cancel();
     this.#timer = null;
@@ -144,16 +142,16 @@ export class Budget {
     this.#timer = this.clock.after(waitMs, () => this.#serve());
   }
 
-  /** Spends bytes, even if fewer are available. Otherwise a large request would never be served. */
+  /** Takes bytes from the budget, even if it has fewer left. Otherwise a large request would never be served. */
   #take(sizeBytes: number): void {
     this.#purse -= sizeBytes;
     this.#spentBytes += sizeBytes;
   }
 
-  /** Updates the rate, and the bytes that can be spent. */
+  /** Updates the rate, and the number of bytes that can be transferred now. */
   #tick(): void {
     const now = this.clock.now();
-    // If clients are quiet, 60 seconds are enough to raise the rate to its maximum.
+    // If the last update was long ago, 60 steps are enough: without client requests, they reach the highest rate.
     this.#tickedAt = Math.max(this.#tickedAt, now - 60 * TICK_MS);
     for (; this.#tickedAt + TICK_MS <= now; this.#tickedAt += TICK_MS) {
       const p99Ms = this.#latencies.p99(this.#tickedAt);
@@ -165,7 +163,7 @@ export class Budget {
   }
 }
 
-/** Older latencies do not count. */
+/** Latencies of client requests are forgotten after this time. */
 const WINDOW_S = 10;
 /** Latencies are counted in buckets: four for each doubling of the latency, beginning at 1/16 of a millisecond. */
 const BUCKETS_PER_DOUBLING = 4;
@@ -176,21 +174,20 @@ const FEW = 20;
 
 /** Limits for {@link nextRate}. */
 export interface PaceSettings {
-  /** The rate that background work always gets. */
   readonly leastBytesPerS: number;
   readonly mostBytesPerS: number;
   /** Background work slows down if more than 1 % of the client requests take longer than this. */
   readonly targetMs: number;
 }
 
-/** Returns the rate for the next second, in bytes per second. `p99Ms` is null if there were too few requests. */
+/** Returns the next rate for background work, in bytes per second. `p99Ms`: null if there were too few requests. */
 export function nextRate(rate: number, p99Ms: number | null, settings: PaceSettings): number {
   const { leastBytesPerS, mostBytesPerS, targetMs } = settings;
   const next = p99Ms === null ? 2 * rate : p99Ms > targetMs ? rate / 2 : rate + mostBytesPerS / 16;
   return Math.max(leastBytesPerS, Math.min(mostBytesPerS, next));
 }
 
-/** Counts the latencies of the last seconds in buckets. */
+/** Counts the latencies of recent client requests in buckets. */
 export class LatencyWindow {
   readonly #seconds = Array.from(
     { length: WINDOW_S },

@@ -1,7 +1,4 @@
-/**
- * The messages between collectors, and their pure decisions. `collector.ts` explains the rounds. In the code, `epoch`
- * is the number of a round.
- */
+/** The messages and pure decisions of the tombstone collection (`collector.ts`). `epoch` is the number of a round. */
 
 import type { NodeId } from "../objects/ids.ts";
 import type { Said } from "../replica_store/collection.ts";
@@ -10,75 +7,75 @@ import type { Ring } from "../ring_manager/ring.ts";
 import { equalBytes } from "../runtime/bytes.ts";
 import { LIMITS } from "../runtime/limits.ts";
 
-/** A member's report at the start of a round. */
+/** A member's report at the start of a round of tombstone collection. */
 export type Report = {
   readonly ring: number;
-  /** Whether the member can take part: it has this ring, its store is complete, and it is sure of its round numbers. */
+  /** Whether the member can take part: its ring and its round numbers are up to date, and its store lacks no data. */
   readonly isWell: boolean;
   readonly announced: number;
-  /** A random id, which the member's store draws anew at every start and after every loss of data. */
+  /** A random id of the member's store. It changes at every start and after every loss of data. */
   readonly life: string;
   readonly listed: number;
 };
 
-/** A step of a round. A member takes it only if it still has the `ring` and `life` that it reported. */
+/** A step of a round of tombstone collection. A member refuses the step if its `ring` or `life` has changed. */
 export interface Step extends Pick<Report, "ring" | "life"> {
   readonly epoch: number;
 }
 
-/** The part of `status` about collection. */
+/** The part of the node's status report about tombstone collection. */
 export type CollectionStatus = Said & {
-  /** The member that leads the rounds; null during a membership change. */
+  /** The member that leads the rounds of tombstone collection; null during a membership change. */
   readonly leader: NodeId | null;
-  /** For people: what the collector is doing, or why the last round ended. */
+  /** For people: what the tombstone collection is doing, or why its last round ended. */
   readonly says: string;
-  /** Members that prevent collection, as far as this node knows. */
+  /** Members that prevent the tombstone collection, as far as this node knows. */
   readonly waitedFor: readonly NodeId[];
 };
 
 export type CollectorProtocol = {
-  /** Start a round of collection, if this node leads the rounds. Sent by the collector's own timer. */
+  /** Start a round of tombstone collection, if this node leads the rounds. Sent by the collector's own timer. */
   look: [Record<never, never>, void];
   list: [{ ring: number }, Report];
-  /** Announce a round: objects that this node reads or creates get the number of the round as stamp. */
+  /** From now on, mark all objects that this node reads or creates with the number of this round of collection. */
   announce: [Step, { ok: boolean }];
-  /** Close a round: the hint store refuses objects with a lower stamp. */
+  /** From now on, let the hint store refuse objects from before this round of tombstone collection. */
   close: [Step, { ok: boolean }];
-  /** Seal a round: the replica store refuses objects with a lower stamp. */
+  /** From now on, let the replica store refuse objects from before this round of tombstone collection. */
   seal: [Step, { ok: boolean }];
   /** Ask all owners to remove the listed tombstones and old metadata. Returns how many copies were changed. */
   collect: [Step, { removed: number }];
   describe: [Record<never, never>, CollectionStatus];
 };
 
-/** The member with the lowest id leads the rounds. */
+/** The member with the lowest id leads the rounds of tombstone collection. */
 export function leaderOf(ring: Ring): NodeId | null {
   return ring.change === null ? ring.members[0]!.id : null;
 }
 
-/** The number of the next round: higher than all that members have announced. */
+/** The number of the next round of tombstone collection: higher than all that members have announced. */
 export function nextEpoch(reports: Iterable<Report>): number {
   return 1 + Math.max(0, ...Array.from(reports, ({ announced }) => announced));
 }
 
 /** A test can replace these decisions and times to plant a bug, or to wait less. */
 export const COLLECTOR_CORE = {
-  /** The pause between two rounds. It varies at random by up to a quarter. */
+  /** The pause between two rounds of tombstone collection. It varies at random by up to a quarter. */
   everyMs: 60_000,
   /**
-   * How long a round waits before its step `close`. Then no message from before the round can arrive: a request ends at
-   * its deadline, a retry begins before that, and a connection on which nothing arrives is closed.
+   * How long a round of collection waits before its step `close`. After this time, no message from before the round can
+   * arrive: a request and its retry have reached their deadlines, and a connection on which nothing arrived was closed.
    */
   waitMs: 2 * LIMITS.deadlineMs + 2 * LIMITS.peerSilentMs,
 
-  /** The members that prevent a round: they did not answer, cannot take part, or have another ring. */
+  /** The members that prevent a round of collection: they did not answer, cannot take part, or have another ring. */
   waitedFor: (ring: Ring, reports: ReadonlyMap<NodeId, Report>): NodeId[] =>
     ring.members.map(({ id }) => id).filter((id) => {
       const report = reports.get(id);
       return report === undefined || !report.isWell || report.ring !== ring.epoch;
     }),
 
-  /** The keys for which every owner has the same hash on disk. Returns no keys if an owner did not answer. */
+  /** The keys whose objects have the same hash on the disks of all owners. Empty if an owner did not answer. */
   agreed: (keys: readonly Uint8Array[], owners: readonly Hashes[]): RemovableKey[] =>
     keys.flatMap((key, at) => {
       const [first, ...others] = owners.map(({ ok, hashes }) => ok ? hashes[at] ?? null : null);

@@ -17,13 +17,13 @@ const seed = { clusterId: "00".repeat(16), cluster: "c", n: 2, partitions: 2, me
 const RING: Ring = { ...createRing(seed), epoch: 4, members };
 const WELL: Report = { ring: 4, isWell: true, announced: 3, life: "a", listed: 1 };
 
-Deno.test("collection: it is led by the member with the lowest id, and pauses during a membership change", () => {
+Deno.test("tombstone collection: it is led by the member with the lowest id, and pauses during a membership change", () => {
   assertEquals(leaderOf(RING), first);
   const change = { since: 4, joining: null, leaving: null, gone: [], motions: [] };
   assertEquals(leaderOf({ ...RING, change }), null);
 });
 
-Deno.test("collection: it waits for members that do not answer, have another ring, or lack data", () => {
+Deno.test("tombstone collection: it waits for members that do not answer, have another ring, or lack data", () => {
   const reports = new Map(members.map(({ id }) => [id, WELL]));
   assertEquals(waitedFor(RING, reports), []);
   for (const change of [null, { isWell: false }, { ring: 3 }, { ring: 5 }]) {
@@ -34,12 +34,12 @@ Deno.test("collection: it waits for members that do not answer, have another rin
   }
 });
 
-Deno.test("collection: a new round has a higher number than all others", () => {
+Deno.test("tombstone collection: a new round of collection gets a higher number than all earlier ones", () => {
   const later = { ...WELL, announced: 7 };
   assertEquals([nextEpoch([]), nextEpoch([WELL, later, WELL]), nextEpoch([later, WELL])], [1, 8, 8]);
 });
 
-Deno.test("collection: a tombstone is removed only if all owners of its key report the same hash", () => {
+Deno.test("tombstone collection: a tombstone is removed only if all owners of its key report the same hash", () => {
   const keys = [1, 2, 3, 4].map((n) => Uint8Array.of(n));
   const [a, b] = [Uint8Array.of(10), Uint8Array.of(11)];
   const said = (...hashes: readonly (Uint8Array | null)[]): Hashes => ({ ok: true, hashes });
@@ -54,6 +54,6 @@ Deno.test("collection: a tombstone is removed only if all owners of its key repo
   assertEquals(agreed(keys, [said(null, a)]), [{ key: keys[1]!, hash: a }], "an only owner");
 });
 
-Deno.test("collection: it waits long enough for every earlier request and its retry to end", () => {
+Deno.test("tombstone collection: it waits long enough for every earlier request and its retry to end", () => {
   assert(waitMs >= 2 * LIMITS.deadlineMs);
 });

@@ -12,27 +12,27 @@
  *
  * The idea: the members collect tombstones in numbered rounds. Every object travels with a stamp: the number of the
  * last round that the sender had announced when it read or created the object. Members announce round E only when all
- * owners hold the tombstone. Once all members refuse stamps lower than E, no value can arrive that the tombstone
- * deleted, and it can be removed. The first member leads the rounds. Each round has these steps:
+ * owners hold the tombstone. Once all members refuse stamps lower than E, no value that the tombstone deleted can
+ * arrive, and the tombstone can be removed. The member with the lowest id leads the rounds. The steps are:
  *
  * 1. **list.** The first owner of each partition asks all owners for the hashes of keys that hold nothing but
  *    tombstones. It lists the keys whose hashes are the same everywhere and on disk.
  * 2. **announce.** All members announce round E. From now on, E is the stamp of all objects that they read or create.
- * 3. **wait.** All earlier requests and their retries end. Otherwise they would be refused because of their stamp, or a
- *    retried write that the tombstone has replaced would not be recognised.
+ * 3. **wait.** The leader waits until all earlier requests and their retries have ended. Otherwise replicas would
+ *    refuse them because of their stamp. Or, without the tombstone, they would take a retry for a new write.
  * 4. **close.** Every hint store confirms that it has no hints with a lower stamp, and accepts none from now on. If one
- *    has such a hint, the round ends, because its owner would refuse this acknowledged write after the next step.
+ *    has such a hint, the round ends, because the key's owner would refuse this acknowledged write after the next step.
  * 5. **seal.** Every replica store refuses objects with a lower stamp.
  * 6. **collect.** The first owner of each partition asks all owners to remove the listed keys. Keys that have changed
- *    since then stay.
+ *    since step 1 stay.
  *
- * All members must take part in all steps, with the same ring, and with a complete store that has neither restarted nor
- * lost data. Otherwise the round ends, which does no harm. While a member does not answer, no tombstones are collected,
- * until it returns or is removed (FAULTS 61).
+ * All members must take part in all steps, with the same ring and with complete stores. If a store restarts or loses
+ * data during the round, the round ends, which does no harm. While a member does not answer, no tombstones are
+ * collected, until it returns or is removed (FAULTS 61).
  *
  * Objects with a value contain old clock entries and ids of replaced requests, which are needed only while older copies
- * exist (`objects/history.ts`). The same rounds remove them, and the value stays. `regression.ts` handles old copies in
- * a restored directory or a damaged store.
+ * exist (`objects/history.ts`). The same rounds remove them, and the value stays. `refiller.ts` handles old copies in a
+ * restored directory or a damaged store.
  */
 
 import type { HintStoreProtocol } from "../handoff/protocol.ts";
@@ -61,14 +61,14 @@ export interface CollectorOptions {
 }
 
 const ASK = { timeoutMs: 5_000 };
-/** For steps in which each member has to ask other members. */
+/** The timeout for steps in which each member has to ask other members. */
 const LONG = { timeoutMs: 20_000 };
 const MOST_LISTED = 16_384;
 
 export function collector(options: CollectorOptions): ActorSpec<CollectorProtocol> {
   return {
     name: "collector",
-    // If another actor does not answer, this one does not crash. Only the asking member gets an error.
+    // If another actor does not answer, a reentrant actor does not crash: only the request that needs the answer fails.
     reentrant: true,
     start(context) {
       const { core, collection } = options;
@@ -87,13 +87,11 @@ export function collector(options: CollectorOptions): ActorSpec<CollectorProtoco
   };
 }
 
-/** Ends a round early. The message is shown to people. */
-class Ended extends Error {
-  override readonly name = "Ended";
-}
+/** Thrown to end a round of tombstone collection early. People see the message in the node's status. */
+class Ended extends Error {}
 
 class Collector {
-  /** The keys listed in the last round, by partition. */
+  /** Maps each partition to the keys that the last round of tombstone collection has listed. */
   #listed = new Map<number, readonly RemovableKey[]>();
   #says = "";
   #waitedFor: readonly NodeId[] = [];
@@ -122,7 +120,7 @@ class Collector {
     }
   }
 
-  /** Leads a round. Returns a sentence about the result, for people. */
+  /** Leads a round of tombstone collection. Returns a sentence about the result, for people. */
   async #round(ring: Ring): Promise<string> {
     const { core } = this.options;
     const reports = await this.#ofAll(ring, "list", () => ({ ring: ring.epoch }), LONG);
@@ -132,7 +130,7 @@ class Collector {
     if (count === 0) return "there is nothing to collect";
     const epoch = nextEpoch(reports.values());
     const stepOf = (id: NodeId): Step => ({ epoch, ring: ring.epoch, life: reports.get(id)?.life ?? "" });
-    /** Ends the round if a member cannot take the next step. */
+    /** Makes all members take the next step. Ends the round if a member cannot take it. */
     const takeAll = async (kind: "announce" | "close" | "seal") => {
       const answers = await this.#ofAll(ring, kind, stepOf, ASK);
       const taking = new Map([...reports].filter(([id]) => answers.get(id)?.ok === true));
@@ -165,7 +163,7 @@ class Collector {
     return answers;
   }
 
-  /** Lists the keys for which all owners have the same object, in the partitions whose first owner is this node. */
+  /** Finds the keys from which all owners can remove tombstones or old metadata. Returns this member's report. */
   async list(asked: number): Promise<Report> {
     const { collection, ring: ringOf } = this.options;
     const ring = ringOf();
@@ -192,7 +190,7 @@ class Collector {
     return this.options.core.agreed(keys, owners);
   }
 
-  /** Takes a step, if this node's ring and store are still the same as at the start of the round. */
+  /** Takes a step of tombstone collection, unless this node's ring or store has changed since the round began. */
   async step(step: Step, take: () => Promise<boolean>): Promise<{ ok: boolean }> {
     return { ok: await this.#isSame(step) && await take() };
   }

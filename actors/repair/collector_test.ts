@@ -131,7 +131,7 @@ async function begin(
   };
 }
 
-Deno.test("collector: a tombstone that all owners of its key have is removed from all of them", async () => {
+Deno.test("tombstone collector: a tombstone that all owners of its key have is removed from all of them", async () => {
   const { pass, lines, stop } = await begin();
   assertEquals(await pass(WAIT_MS), 6, "requests need time to end");
   assertEquals(await pass(), 0);
@@ -140,7 +140,7 @@ Deno.test("collector: a tombstone that all owners of its key have is removed fro
 });
 
 for (const lost of ["list", "announce", "close", "seal"]) {
-  Deno.test(`collector: no tombstone is removed while a member does not answer the message ${lost}`, async () => {
+  Deno.test(`tombstone collector: no tombstone is removed while a member does not answer the message ${lost}`, async () => {
     let isAway = true;
     const { pass, stop } = await begin(({ to, kind }) => isAway && to.node === LAST && kind === lost);
     assertEquals(await pass(), 6);
@@ -150,7 +150,7 @@ for (const lost of ["list", "announce", "close", "seal"]) {
   });
 }
 
-Deno.test("collector: a tombstone is kept if one owner lacks it or does not report its hash", async () => {
+Deno.test("tombstone collector: a tombstone is kept if one owner lacks it or does not report its hash", async () => {
   const silent = await begin(({ to, kind }) => to.node === LAST && kind === "hashes");
   assertEquals(await silent.pass(), 6);
   await silent.stop();
@@ -160,14 +160,14 @@ Deno.test("collector: a tombstone is kept if one owner lacks it or does not repo
   await stop();
 });
 
-Deno.test("collector: no tombstone is removed while a member keeps older hints, which could bring the value back", async () => {
+Deno.test("tombstone collector: no tombstone is removed while a member keeps older hints, which could bring the value back", async () => {
   const { last, pass, stop } = await begin();
   last.hasOldHints = true;
   assertEquals(await pass(), 6);
   await stop();
 });
 
-Deno.test("collector: no tombstone is removed if a store restarts during the collection, even in its last step", async () => {
+Deno.test("tombstone collector: no tombstone is removed if a store restarts during the collection, even in its last step", async () => {
   for (const [node, kind] of [[LAST, "hashes"], [SECOND, "collect"]]) {
     const { pass, stop } = await begin((envelope, to) => {
       if (envelope.to.node === node && envelope.kind === kind) to.life++;
@@ -177,7 +177,7 @@ Deno.test("collector: no tombstone is removed if a store restarts during the col
   }
 });
 
-Deno.test("collector: no tombstone is removed if a member's store crashes during the collection", async () => {
+Deno.test("tombstone collector: no tombstone is removed if a member's store crashes during the collection", async () => {
   const { pass, stop } = await begin(({ to, kind }, member) => {
     if (to.node === LAST && kind === "seal") member.isCrashing = true;
   });
@@ -185,7 +185,7 @@ Deno.test("collector: no tombstone is removed if a member's store crashes during
   await stop();
 });
 
-Deno.test("collector: a request to remove tombstones is ignored if it belongs to another round of collection", async () => {
+Deno.test("tombstone collector: a request to remove tombstones is ignored if it belongs to another round of collection", async () => {
   const { pass, stop } = await begin(({ to, kind, body }, member) => {
     if (to.node !== SECOND || kind !== "announce") return;
     const step = body as Step;
@@ -195,7 +195,7 @@ Deno.test("collector: a request to remove tombstones is ignored if it belongs to
   await stop();
 });
 
-Deno.test("collector: no collection begins if there are no tombstones, or if a member's store is incomplete", async () => {
+Deno.test("tombstone collector: no collection begins if there are no tombstones, or if a member's store is incomplete", async () => {
   const idle = await begin();
   idle.second.held.clear();
   await idle.pass();
@@ -208,7 +208,7 @@ Deno.test("collector: no collection begins if there are no tombstones, or if a m
   await stop();
 });
 
-Deno.test("collector: a member does not list its tombstones if its ring is different or its store is incomplete", async () => {
+Deno.test("tombstone collector: a member does not list its tombstones if its ring differs from the leader's, or its store is incomplete", async () => {
   const { second, stop } = await begin();
   const { epoch } = RING;
   const said = async (ring: number) => {
@@ -224,7 +224,7 @@ Deno.test("collector: a member does not list its tombstones if its ring is diffe
   await stop();
 });
 
-Deno.test("collector: every member reports who leads the collection, and the leader reports which members it waits for", async () => {
+Deno.test("tombstone collector: every member reports who leads the collection, and the leader reports which members it waits for", async () => {
   const { world, first, second, last, pass, stop } = await begin();
   last.isWell = false;
   await pass(2 * LOOK_MS);
@@ -242,7 +242,7 @@ Deno.test("collector: every member reports who leads the collection, and the lea
   await stop();
 });
 
-Deno.test("collector: the member that leads the collection continues after its store has crashed", async () => {
+Deno.test("tombstone collector: the member that leads the collection continues after its store has crashed", async () => {
   const { first, pass, stop } = await begin();
   first.isCrashing = true;
   assertEquals(await pass(2 * LOOK_MS), 6);
@@ -251,7 +251,7 @@ Deno.test("collector: the member that leads the collection continues after its s
   await stop();
 });
 
-Deno.test("collector: a bug in its code crashes it, and is not mistaken for a member that does not answer", async () => {
+Deno.test("tombstone collector: a bug in its code crashes it, and is not mistaken for a member that does not answer", async () => {
   const wrong = () => {
     throw new TypeError("the test says so");
   };

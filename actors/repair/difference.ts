@@ -11,9 +11,8 @@ export interface Difference {
 type Encoded = Uint8Array | null;
 
 /**
- * Returns the ranges in which two replicas differ. `cuts` are the positions where ranges begin and end, and `mine` and
- * `theirs` are the digests of these ranges. If a replica does not have a cut, the digests beside it are null, and the
- * ranges before and after the cut are joined.
+ * Returns the ranges in which two replicas differ. `cuts` are the boundaries between the ranges, and `mine` and
+ * `theirs` their digests; null if unknown. Neighbouring ranges with an unknown digest are joined into one.
  */
 export function differences(
   cuts: readonly Cut[],
@@ -43,8 +42,8 @@ export interface KeyDifference {
 }
 
 /**
- * Returns the keys that differ between two replicas. Keys after the end of the shorter page are not compared, because
- * the next page of that replica may contain them. `next` is the key after which to continue; null at the end.
+ * Compares two pages of keys, one from each replica. Returns the keys that differ, up to the end of the shorter page.
+ * `next` is the key after which to continue; null at the end.
  */
 export function keyDifferences(
   mine: KeyPage,
@@ -69,7 +68,7 @@ export function keyDifferences(
   return { differing, next };
 }
 
-/** The earlier of two positions. Null is the end of the range. */
+/** Returns the key that comes first. Null is the end of the range. */
 function earlier(a: Uint8Array | null, b: Uint8Array | null): Uint8Array | null {
   if (a === null || b === null) return a ?? b;
   return compareBytes(a, b) <= 0 ? a : b;

@@ -1,13 +1,13 @@
 /**
  * The digest of a range of keys: the number of keys, and the sum of the hashes of the keys and their objects. Ranges
- * with equal digests have the same keys and objects. (A sum of 64 bits does not stop an attacker, but only a member of
- * the cluster could make replicas differ on purpose.)
+ * with equal digests have the same keys and objects. (An attacker could find other data with the same sum, but only a
+ * member of the cluster could send it to some replicas and not to others.)
  */
 
 import type { ObjectHash } from "../objects/hash.ts";
 import { compareBytes, equalBytes, putU32, u32At } from "../runtime/bytes.ts";
 
-/** A position directly after this key. Null is the beginning or the end of the partition. */
+/** A boundary between ranges of keys, directly after this key. Null is the beginning or the end of the partition. */
 export type Cut = Uint8Array | null;
 
 export function isSameCut(a: Cut, b: Cut): boolean {
@@ -36,13 +36,10 @@ export function isSameDigest(a: Digest, b: Digest): boolean {
   return a.keys === b.keys && a.low === b.low && a.high === b.high;
 }
 
+type Writable = { -readonly [Field in keyof Digest]: Digest[Field] };
+
 /** Adds hashes to a digest. To remove them, pass negative numbers. */
-export function add(
-  sum: { keys: number; low: number; high: number },
-  keys: number,
-  low: number,
-  high: number,
-): void {
+export function add(sum: Writable, keys: number, low: number, high: number): void {
   sum.keys += keys;
   sum.low = (sum.low + low) >>> 0;
   sum.high = (sum.high + high) >>> 0;

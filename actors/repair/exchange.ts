@@ -9,13 +9,12 @@
  *
  * Nothing is locked, and clients go on writing. If a write has reached only one side yet, its object is transferred
  * once more than necessary. That does no harm, because merging is idempotent (FAULTS 62). A failure of any kind ends
- * the exchange. The next one continues where it has ended.
+ * the exchange. The next exchange repairs the remaining differences.
  */
 
 import { encodeHash, objectHash } from "../objects/hash.ts";
 import type { NodeId } from "../objects/ids.ts";
-import type { ReplicaStoreProtocol } from "../replica_store/protocol.ts";
-import type { PartitionEntry, Placement } from "../replica_store/placement.ts";
+import type { PartitionEntry, Placement, ReplicaStoreProtocol } from "../replica_store/protocol.ts";
 import {
   type Digests,
   type MergeAnswer,
@@ -30,7 +29,7 @@ import type { Budget } from "./budget.ts";
 import { type Difference, differences, type KeyDifference, keyDifferences } from "./difference.ts";
 import { type Cut, isSameCut } from "./digest.ts";
 
-/** A replica store on this node or another one. It rejects if it does not answer in time. */
+/** A replica store on this node or another one. A request to the store rejects if it is not answered in time. */
 export interface Side {
   ask<K extends keyof TreeProtocol & string>(
     kind: K,
@@ -38,7 +37,7 @@ export interface Side {
   ): Promise<Reply<TreeProtocol, K>>;
 }
 
-/** The replica store of a node. Null is this node. */
+/** The replica store of a node; null for this node. */
 export function storeOf(
   context: Pick<ActorContext<Protocol>, "ref">,
   node: NodeId | null,
@@ -55,7 +54,7 @@ export function isEqual([mine, theirs]: Roots): boolean | null {
   return mine === null || theirs === null ? null : equalBytes(mine, theirs);
 }
 
-/** The digests of at most `TREE_ITEMS` partitions. `ok` is false if an owner does not answer. */
+/** Asks for the digests of at most `TREE_ITEMS` partitions. `ok` is false if an owner does not answer. */
 export async function rootsOf(
   context: Pick<ActorContext<Protocol>, "ref">,
   owner: NodeId,
@@ -65,8 +64,8 @@ export async function rootsOf(
     storeOf(context, node).ask("treeRoots", asked, ASK).catch((): Digests => NO_DIGESTS);
   const theirs = await ask(owner);
   const mine = await ask(null);
-  const rootsAt = (at: number): Roots => [mine.digests[at] ?? null, theirs.digests[at] ?? null];
-  return { ok: mine.ok && theirs.ok, roots: asked.partitions.map((_, at) => rootsAt(at)) };
+  const roots = asked.partitions.map((_, i): Roots => [mine.digests[i] ?? null, theirs.digests[i] ?? null]);
+  return { ok: mine.ok && theirs.ok, roots };
 }
 
 export function between(
@@ -90,26 +89,26 @@ export interface ExchangeOptions {
   readonly placement: Placement;
   readonly mine: Side;
   readonly theirs: Side;
-  /** Whether to send no objects back. */
+  /** If true, only this node receives objects, and the other owner receives none. */
   readonly isOneWay?: boolean;
-  /** Into how many pieces a range is divided. Default 16. */
+  /** Into how many pieces a range is divided. Default: 16. */
   readonly fanOut?: number;
-  /** How many objects are exchanged at a time. Default 250. */
+  /** How many objects are exchanged at a time. Default: 250. */
   readonly batchKeys?: number;
-  /** Waits until a store may have written the last objects to disk. */
+  /** Waits a moment. Called when a store is still busy with the objects that it received before. */
   pause(): Promise<void>;
   /** Resolves when this many bytes may be transferred. */
   spend(sizeBytes: number): Promise<void>;
 }
 
 export interface Outcome {
-  /** Whether both sides (with `isOneWay`, only this one) have everything that either had at the beginning. */
+  /** Whether both replicas (with `isOneWay`, only this node's) have everything that either had at the beginning. */
   readonly ok: boolean;
   /** Like `ok`, but also true if damaged objects were left out. */
   readonly isThrough: boolean;
   /** For people: why `ok` is false. */
   readonly why: string | null;
-  /** Keys for which at least one side received something new. */
+  /** Keys for which at least one of the two replicas received something new. */
   readonly repaired: number;
   /** Bytes that were transferred between the nodes. */
   readonly bytes: number;
@@ -117,7 +116,7 @@ export interface Outcome {
 
 const ASK = { timeoutMs: 5_000 };
 const BUSY_MS = 10;
-/** The charge for reading a leaf from the disks of both sides. */
+/** In the budget, reading one leaf of the hash tree from the disks of both owners counts as this many bytes. */
 const LEAF_BYTES = 16 * 1024;
 
 /** Finds and repairs the differences between two replicas. The promise is never rejected. */
@@ -149,21 +148,21 @@ class Exchange {
     await this.#pay();
   }
 
-  /** Returns the parts of a range that differ. A range that cannot be divided is repaired. */
+  /** Divides a range of keys, and returns the parts that differ. If it cannot be divided, repairs its keys instead. */
   async #divide(whole: Difference): Promise<readonly Difference[]> {
     const { placement, mine, theirs, fanOut = 16 } = this.options;
     const { after, upTo } = whole;
     await this.#pay();
     const pieces = await mine.ask("treePieces", { ...placement, after, upTo, most: fanOut });
-    check(pieces.ok, "this node's tree is not available");
+    check(pieces.ok, "this node's hash tree is not available");
     const { cuts, digests } = pieces;
     if (digests.length > 1) {
       this.#count(cuts);
       const other = await theirs.ask("treeDigests", { ...placement, cuts });
-      check(other.ok && other.digests.length === digests.length, "the other tree is not available");
+      check(other.ok && other.digests.length === digests.length, "the other hash tree is not available");
       this.#count(other.digests);
       const found = differences(cuts, digests, other.digests);
-      // If the result is the whole range again, the two sides have no common cut inside it.
+      // If the result is the whole range again, the two trees cannot divide it: their leaves end at different keys.
       const [only] = found;
       if (only === undefined || !isSameCut(only.after, after) || !isSameCut(only.upTo, upTo)) return found;
     }
@@ -171,7 +170,6 @@ class Exchange {
     return [];
   }
 
-  /** Lists the keys of a range on both sides, and repairs the differences. */
   async #compareKeys({ after, upTo }: Difference): Promise<void> {
     const { placement, mine, theirs, isOneWay = false, batchKeys = 250 } = this.options;
     let at: Cut = after;
@@ -213,7 +211,7 @@ class Exchange {
     check(isSent, "an object of this node is damaged");
   }
 
-  /** Sends the needed objects from one side to the other. Returns false if an object could not be read. */
+  /** Sends the needed objects from one replica store to the other. Returns false if an object could not be read. */
   async #transfer(
     keys: readonly Uint8Array[],
     from: Side,
@@ -225,7 +223,7 @@ class Exchange {
     for (let rest = keys; rest.length > 0;) {
       await this.#pay();
       const page = await from.ask("treeObjects", { ...placement, keys: rest });
-      check(page.ok && page.done > 0, "objects cannot be read");
+      check(page.ok && page.done > 0, "an owner cannot read its objects");
       read += page.entries.length;
       rest = rest.slice(page.done);
       const entries = page.entries.filter(isNeeded);
@@ -241,7 +239,7 @@ class Exchange {
       // Ask with an empty list first, so that large objects are not sent while the store is busy.
       for (const some of [[], entries]) {
         const answer: MergeAnswer = await side.ask("treeMerge", { ...placement, entries: some, stamp });
-        check(answer !== "refused", "objects were refused");
+        check(answer !== "refused", "an owner has refused objects");
         if (answer === "busy") break;
         if (some === entries) return;
       }
@@ -249,7 +247,7 @@ class Exchange {
     }
   }
 
-  /** Pays for the bytes since the last call, whose number was not known before, and for `moreBytes`. */
+  /** Takes from the budget the bytes that were transferred since the last call, and `moreBytes`. */
   async #pay(moreBytes = 0): Promise<void> {
     const owed = this.bytes - this.#paid + moreBytes;
     this.#paid = this.bytes;

@@ -186,17 +186,17 @@ Deno.test("exchange: if an answer contains only some of the keys, the next reque
 Deno.test("exchange: a failed request ends the exchange, and the result gives the reason", async () => {
   const fails = { ok: false };
   const cases: [at: "mine" | "theirs", kind: string, change: object | string, why: string][] = [
-    ["mine", "treePieces", fails, "this node's tree is not available"],
-    ["theirs", "treeDigests", fails, "the other tree is not available"],
-    ["theirs", "treeDigests", { digests: [] }, "the other tree is not available"],
+    ["mine", "treePieces", fails, "this node's hash tree is not available"],
+    ["theirs", "treeDigests", fails, "the other hash tree is not available"],
+    ["theirs", "treeDigests", { digests: [] }, "the other hash tree is not available"],
     ["mine", "treeKeys", fails, "this node cannot list its keys"],
     ["theirs", "treeKeys", fails, "the other owner cannot list its keys"],
-    ["theirs", "treeObjects", fails, "objects cannot be read"],
-    ["theirs", "treeObjects", { done: 0 }, "objects cannot be read"],
+    ["theirs", "treeObjects", fails, "an owner cannot read its objects"],
+    ["theirs", "treeObjects", { done: 0 }, "an owner cannot read its objects"],
     ["theirs", "treeObjects", { entries: [] }, "an object of the other owner is damaged"],
     ["mine", "treeObjects", { entries: [] }, "an object of this node is damaged"],
-    ["mine", "treeMerge", "refused", "objects were refused"],
-    ["theirs", "treeMerge", "refused", "objects were refused"],
+    ["mine", "treeMerge", "refused", "an owner has refused objects"],
+    ["theirs", "treeMerge", "refused", "an owner has refused objects"],
   ];
   const many = Array.from(
     { length: 1_000 },

@@ -1,10 +1,10 @@
 /**
  * The expirer deletes values that have expired (`actors/replica_store/expiry.ts` finds them).
  *
- * It sends the same delete as a client that has read the expired values. The delete replaces only these values, so a
- * value that is written at the same time stays. The delete is as old as the expired value, so that readers who want
- * only the youngest value get that other value. It also expires when the value did. So if a node that has not heard of
- * the delete increments an expired counter, that increment has expired, too.
+ * It sends the same delete as a client that has read the expired values, so the value of a concurrent write stays. The
+ * delete has the write time of the expired value. So the concurrent value counts as newer, and readers who want only
+ * the newest value get it. The delete also has the expiry time of the expired value. So if another node increments an
+ * expired counter before it receives the delete, the sum has expired, too.
  */
 
 import type { CoordinatorProtocol, OriginProtocol } from "../coordinator/protocol.ts";
@@ -19,20 +19,20 @@ import { periodic } from "../runtime/periodic.ts";
 import type { Budget } from "./budget.ts";
 
 export type ExpirerProtocol = OriginProtocol & {
-  /** Look for expired keys and delete them. Sent by the expirer's own timer. */
+  /** Delete the values that have expired. Sent by the expirer's own timer. */
   look: [Record<never, never>, void];
 };
 
 /** Decisions that a test can replace to plant a bug. */
 export const EXPIRER_CORE = {
-  /** The context of a delete. It covers only the values that were found. */
+  /** Returns the context for a delete, so that the delete replaces only the expired values that were found. */
   contextOf: ({ key, clock }: ExpiredKey, clusterId: string): Uint8Array =>
     encodeContext({ clock }, key, clusterId),
 };
 
 export interface ExpirerOptions {
   readonly ring: () => Ring;
-  /** The time of the cluster; null while it is not known. */
+  /** The time on which most members agree (`actors/gossiper/cluster_clock.ts`); null while it is unknown. */
   readonly wallMs: () => number | null;
   readonly budget: Pick<Budget, "spend">;
   readonly core: typeof EXPIRER_CORE;
@@ -47,7 +47,7 @@ export function expirer(options: ExpirerOptions): ActorSpec<ExpirerProtocol> {
     name: "expirer",
     start: (context) => ({
       look: periodic(context, "look", () => lookAll(options, context), () => LOOK_MS),
-      answer: () => {}, // if a delete has failed, the key is found again later
+      answer: () => {}, // ignored: if a delete has failed, the next search finds the key again
     }),
   };
 }

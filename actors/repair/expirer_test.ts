@@ -24,7 +24,6 @@ type Put = CoordinatorProtocol["put"][0];
 type Store = { expired: [{ nowMs: number }, ExpiryStep | null] };
 
 const stepOf = (...keys: string[]): ExpiryStep => ({
-  partition: 0,
   due: keys.map((key) => ({ key: encodeUtf8(key), clock: CLOCK, ageMs: 5, expiresMs: 6 })),
   readBytes: 10 * (1 + keys.length),
 });

@@ -3,7 +3,7 @@
  *
  * Dynamo (section 4.7) keeps a Merkle tree (Merkle 1987, "A Digital Signature Based on a Conventional Encryption
  * Function") for each key range. One comparison shows that two ranges are equal, however large they are. The cost
- * depends on the keys that a leaf covers:
+ * of the tree depends on the keys that a leaf covers:
  * - One leaf per key needs as much memory as the keys themselves.
  * - In Riak, a leaf covers the keys whose hashes are in one slot. They are scattered over the whole partition, so a
  *   node has to read all of it to list them.
@@ -21,15 +21,13 @@
  * The tree is built from the stored data by a survey, page by page, while writes go on. {@link HashTree.survey} says
  * where to read next, and {@link HashTree.learn} takes the keys that were read.
  * - Writes to a leaf with an unknown digest are ignored, because its keys will be read later.
- * - No write may come between reading a page and learning it.
+ * - Between reading a page and passing its keys to `learn`, the store must not accept writes.
  * - If a page ends inside a leaf, the keys that were read become a leaf with a provisional end. That end disappears
  *   when the following keys are learned.
- * - To divide a leaf, its keys must be read again. So a new cut divides the leaf only when it has {@link MOST_KEYS}
+ * - To divide a leaf, its keys must be read again. So a leaf is divided at a new cut only if it has {@link MOST_KEYS}
  *   keys. Until then, two replicas may have different cuts. They compare the ranges between the cuts that both have.
  *
  * A leaf needs about 200 bytes of memory, or 6 to 7 bytes for each key.
- *
- * @module
  */
 
 import type { ObjectHash } from "../objects/hash.ts";
@@ -46,7 +44,7 @@ import {
   isWithin,
 } from "./digest.ts";
 
-/** Average number of keys in a leaf after a survey. A power of two. */
+/** Average number of keys in a leaf when the tree has just been built: a power of two, the same in all replicas. */
 export const LEAF_KEYS = 32;
 /** A leaf with at least this many keys is divided, if it contains a key after which a leaf can end. */
 const MOST_KEYS = 8 * LEAF_KEYS;
@@ -67,25 +65,21 @@ interface Leaf {
   isKnown: boolean;
   /** Whether the leaf may contain a key after which it can be divided: see {@link isCut}. */
   hasCut: boolean;
-  /** Whether the next survey has to divide the leaf. */
+  /** Whether the leaf has become too large, and must be divided when its keys are read from the store again. */
   isDivided: boolean;
 }
 
 export class HashTree {
   readonly #leaves: Leaf[];
-  /** The number of leaves that are unknown or have to be divided. */
+  /** The number of leaves whose keys must still be read from the store, to learn their digest or to divide them. */
   #unsettled: number;
-  readonly #leafKeys: number;
-  readonly #mostKeys: number;
 
-  /**
-   * @param isEmpty whether the partition is empty; otherwise the tree is unknown until a survey has read all of it
-   * @param leafKeys average number of keys in a leaf; the same power of two in all trees that are compared
-   * @param mostKeys a leaf with at least this many keys is divided, if it has a cut inside
-   */
-  constructor(isEmpty: boolean, leafKeys: number = LEAF_KEYS, mostKeys: number = MOST_KEYS) {
-    this.#leafKeys = leafKeys;
-    this.#mostKeys = mostKeys;
+  /** @param isEmpty whether the partition is empty; otherwise all its keys must be read before the tree is known */
+  constructor(
+    isEmpty: boolean,
+    readonly leafKeys: number = LEAF_KEYS,
+    readonly mostKeys: number = MOST_KEYS,
+  ) {
     this.#leaves = [{ ...newLeaf(), isKnown: isEmpty }];
     this.#unsettled = isEmpty ? 0 : 1;
   }
@@ -94,7 +88,7 @@ export class HashTree {
     return this.#leaves.length;
   }
 
-  /** Whether all leaves are known and none has to be divided. */
+  /** Whether the tree is complete: the digests of all leaves are known, and no leaf must be divided. */
   get isSettled(): boolean {
     return this.#unsettled === 0;
   }
@@ -107,7 +101,7 @@ export class HashTree {
     if (before !== null) add(leaf, -1, -before.low, -before.high);
     if (after !== null) add(leaf, 1, after.low, after.high);
     if ((before === null) === (after === null)) return;
-    if (isCut(key, this.#leafKeys)) {
+    if (isCut(key, this.leafKeys)) {
       const isEnd = isSameCut(leaf.upTo, key);
       if (isEnd && after === null) return this.#joinNext(index);
       if (!isEnd && after !== null) leaf.hasCut = true;
@@ -115,14 +109,14 @@ export class HashTree {
     if (this.#isToDivide(leaf)) this.#set(leaf, true, true);
   }
 
-  /** Marks the leaf of a key as unknown, because its digest may be wrong. */
+  /** Marks the leaf that contains this key as unknown, because its digest may be wrong. Its keys must be read again. */
   doubt(key: Uint8Array): void {
     this.#set(this.#leaves[this.#indexOf(key)]!, false, false);
   }
 
   /**
-   * Returns the first leaf whose keys must be read from the store: the place where it begins, and its number of keys
-   * (null if unknown). Returns null if the tree knows the keys of all leaves.
+   * Returns where the first leaf begins whose keys must be read from the store, and its number of keys (null if
+   * unknown). Returns null if no keys must be read.
    */
   survey(): { readonly after: Cut; readonly keys: number | null } | null {
     if (this.#unsettled === 0) return null;
@@ -132,9 +126,9 @@ export class HashTree {
   }
 
   /**
-   * Takes keys that were read from the store, beginning at a cut of this tree. `entries` contains all keys from there
-   * up to the last entry, in order. If `isEnd` is true, no more keys follow. Corrects digests that were wrong, and
-   * returns their number.
+   * Updates the tree with all keys that follow `after` in the store, in order, up to the last of the `entries`. The key
+   * `after` must be the last one of a leaf. If `isEnd` is true, no more keys follow. Corrects digests that were wrong,
+   * and returns their number.
    */
   learn(after: Cut, entries: readonly HashedKey[], isEnd: boolean): number {
     let wrong = 0;
@@ -152,7 +146,7 @@ export class HashTree {
         return wrong;
       }
       if (leaf.isKnown && !isSameDigest(leaf, digestOf(inside))) wrong++;
-      const leaves = leavesOf(inside, this.#leafKeys);
+      const leaves = leavesOf(inside, this.leafKeys);
       const open = leaves.at(-1)!;
       const cut = leaves.at(-2)?.upTo ?? at;
       const isClosed = leaves.length > 1 && isSameCut(cut, leaf.upTo);
@@ -160,20 +154,21 @@ export class HashTree {
       else open.upTo = leaf.upTo;
       this.#replace(index, leaves, !isClosed && leaf.upTo !== null);
       if (leaf.upTo === null) return wrong;
-      // If the last key of the leaf is gone, the keys after the last cut are now in one leaf with the keys that follow.
+      // If the key that ended this leaf was removed, the last keys of the leaf now belong to the next leaf. So continue
+      // at the beginning of these keys.
       at = cut;
       rest = rest.slice(inside.length - open.keys);
     }
   }
 
-  /** Learns the first keys of a leaf. The remaining keys become a leaf of their own. */
+  /** Updates a leaf of which only the first keys were read. The remaining keys become a leaf of their own. */
   #learnPart(index: number, inside: readonly HashedKey[]): void {
     const found = digestOf(inside);
-    const leaves = leavesOf(inside, this.#leafKeys);
+    const leaves = leavesOf(inside, this.leafKeys);
     if (leaves.at(-1)!.keys === 0) leaves.pop();
     else leaves.at(-1)!.upTo = inside.at(-1)!.key.slice();
     const rest: Leaf = { ...this.#leaves[index]! };
-    // If there are more keys than the whole leaf should have, its digest is wrong, and the remaining keys must be read.
+    // If more keys were read than the whole leaf should have, its digest is wrong, and the remaining keys must be read.
     rest.isKnown &&= found.keys <= rest.keys;
     if (rest.isKnown) add(rest, -found.keys, -found.low, -found.high);
     this.#replace(index, [...leaves, rest]);
@@ -184,15 +179,15 @@ export class HashTree {
     return this.#sum(0, this.#leaves.length);
   }
 
-  /** The digest between each cut and the next. Null if it is not known, or if this tree does not have both cuts. */
+  /** The digests of the ranges between these boundaries; null if unknown, or if this tree lacks a boundary. */
   digests(cuts: readonly Cut[]): (Digest | null)[] {
     return cuts.slice(1).map((upTo, i) => this.#sum(this.#beginningAt(cuts[i]!), this.#endingAt(upTo)));
   }
 
   /**
-   * Divides a range into at most `most` pieces with about the same number of leaves. Returns the cuts where the pieces
-   * begin and end, and the digest of each piece; null if it is not known. If the range does not begin and end at cuts
-   * of this tree, it stays one piece with an unknown digest.
+   * Divides a range into at most `most` pieces with about the same number of leaves. Returns their boundaries (`cuts`)
+   * and digests; null if unknown. If the range does not begin and end with leaves of this tree, it stays one piece with
+   * an unknown digest.
    */
   pieces(after: Cut, upTo: Cut, most: number): { cuts: Cut[]; digests: (Digest | null)[] } {
     const from = this.#beginningAt(after);
@@ -209,7 +204,7 @@ export class HashTree {
     return { cuts, digests };
   }
 
-  /** The digest of the leaves from index `from` up to `to` - 1. Null if it is not known, or if an index is infinite. */
+  /** The digest of the leaves `from` to `to` - 1. Null if it is unknown, or if an index is infinite (no such leaf). */
   #sum(from: number, to: number): Digest | null {
     if (from === Infinity || to === Infinity) return null;
     const sum = { ...EMPTY_DIGEST };
@@ -233,7 +228,7 @@ export class HashTree {
     return low;
   }
 
-  /** The index of the leaf that begins at a cut. Infinity if no leaf begins there. */
+  /** The index of the leaf that begins at this boundary. Infinity if no leaf begins there. */
   #beginningAt(cut: Cut): number {
     if (cut === null) return 0;
     const index = this.#indexOf(cut);
@@ -245,13 +240,13 @@ export class HashTree {
     return this.#beginningAt(key) !== Infinity;
   }
 
-  /** The index after the leaf that ends at a cut. Infinity if no leaf ends there. */
+  /** The index of the leaf that ends at this boundary, plus 1. Infinity if no leaf ends there. */
   #endingAt(cut: Cut): number {
     return cut === null ? this.#leaves.length : this.#beginningAt(cut);
   }
 
   #isToDivide({ hasCut, keys }: Leaf): boolean {
-    return hasCut && keys >= this.#mostKeys;
+    return hasCut && keys >= this.mostKeys;
   }
 
   #set(leaf: Leaf, isKnown: boolean, isDivided: boolean): void {
@@ -260,7 +255,7 @@ export class HashTree {
     leaf.isDivided = isDivided;
   }
 
-  /** Joins a leaf with the next one, because there is no longer a cut between them. */
+  /** Joins a leaf with the next one, because the key that marked the boundary between them was removed. */
   #joinNext(index: number): void {
     const leaf = this.#leaves[index]!;
     const next = this.#leaves[index + 1]!;
@@ -273,18 +268,18 @@ export class HashTree {
     this.#leaves.splice(index, 1);
   }
 
-  /** Replaces a leaf. If `isOpen` is true, the last new leaf does not end at a cut, and is joined with the next one. */
+  /** Replaces a leaf by others. `isOpen`: the last of them has no boundary at its end, and is joined with the next. */
   #replace(index: number, pieces: readonly Leaf[], isOpen = false): void {
     this.#set(this.#leaves[index]!, true, false);
     this.#leaves.splice(index, 1, ...pieces);
     for (const { isKnown, isDivided } of pieces) if (!isKnown || isDivided) this.#unsettled++;
     if (isOpen) this.#joinNext(index + pieces.length - 1);
     const begin = this.#leaves[index - 1]?.upTo;
-    if (begin && !isCut(begin, this.#leafKeys)) this.#joinNext(index - 1);
+    if (begin && !isCut(begin, this.leafKeys)) this.#joinNext(index - 1);
   }
 }
 
-/** Creates leaves from keys. The last leaf has the keys after the last cut, if there are any. */
+/** Creates leaves from keys. The last leaf has the keys after the last boundary, and may be empty. */
 function leavesOf(entries: readonly HashedKey[], leafKeys: number): Leaf[] {
   const leaves = [newLeaf()];
   for (const { key, hash } of entries) {

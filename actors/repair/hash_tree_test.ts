@@ -181,7 +181,7 @@ for (const [bug, core] of Object.entries(PLANTED)) {
   });
 }
 
-Deno.test("hash tree: if a leaf has more keys than it should have, it is read again", () => {
+Deno.test("hash tree: if the store has more keys in a leaf than the tree has counted, the leaf is read again", () => {
   const store = new Store([]);
   for (const key of [1, 2, 3]) store.twin.held.set(key, 0);
   store.tree.learn(null, store.twin.sorted().slice(0, 2), false);

@@ -2,8 +2,8 @@
  * The mover proposes the steps of a membership change, one after the other, until the change is complete.
  *
  * The next step follows from the ring and from the reports of the members (`actors/ring_manager/moves.ts`), so any
- * member can propose it. The first member that is believed to be alive does so. If two members both believe that they
- * are the first, they propose the same ring, or one of them loses the vote. `refiller.ts` copies the data.
+ * member can propose it. The first member in the ring that is believed to be alive does so. If two members both believe
+ * that they are the first, they propose the same ring, or one of them loses the vote. `refiller.ts` copies the data.
  */
 
 import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
@@ -38,7 +38,7 @@ export interface MoverOptions {
   readonly core: typeof MOVER_CORE;
 }
 
-/** The average pause between two steps of a change, and the pause while there is none. */
+/** The average pause between two steps of a membership change. While there is no change, the pause is `IDLE_MS`. */
 const DRIVE_MS = 500;
 const IDLE_MS = 1_000;
 const ASK = { timeoutMs: 2_000 };
@@ -62,8 +62,8 @@ export function mover(options: MoverOptions): ActorSpec<MoverProtocol> {
 type Context = ActorContext<MoverProtocol>;
 
 /**
- * Proposes the next step, if this is the task of this node. Returns whether a change is under way. `votes.outbid` is
- * the higher ballot because of which the last proposal failed, if there was one.
+ * Proposes the next step, if this is the task of this node. Returns whether a change is under way. `votes.outbid`: the
+ * higher ballot because of which the last proposal failed.
  */
 async function drive(
   context: Context,

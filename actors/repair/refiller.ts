@@ -9,25 +9,31 @@
  *
  * The exchange of anti-entropy (`exchange.ts`) fetches the data, and skips everything that this node has already. So
  * after an interruption the refiller continues where it was.
+ *
+ * The refiller also decides what happens to copies that may be outdated (`replica_store/outdated.ts`). Merging such a
+ * copy with the others may bring back a deleted value whose tombstone was collected meanwhile. Dropping it may lose an
+ * acknowledged write. If no other owner has lost data, they hold every acknowledged write, so the copy is dropped and
+ * fetched again. Otherwise it is merged, because a deleted value that comes back is better than a lost write.
  */
 
 import type { NodeId } from "../objects/ids.ts";
 import type { Loss, Losses } from "../replica_store/protocol.ts";
+import type { Standing } from "../replica_store/removal_protocol.ts";
 import { TREE_ITEMS } from "../replica_store/tree_protocol.ts";
 import { sourcesOf } from "../ring_manager/moves.ts";
 import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
 import { periodic } from "../runtime/periodic.ts";
+import type { Protocol } from "../runtime/protocol.ts";
 import type { Budget } from "./budget.ts";
 import { between, exchange, isEqual, rootsOf, storeOf } from "./exchange.ts";
-import { fateOf, resolveOutdated } from "./regression.ts";
 
 export type RefillerProtocol = {
-  /** Fetch the data that this node lacks. Sent by the refiller's own timer, and by the replica store after a loss. */
+  /** Fetch the data that this node lacks. Sent by a timer, and by the replica store after it has lost data. */
   refill: [Record<never, never>, void];
   describe: [Record<never, never>, CopyStatus];
 };
 
-/** The refiller's part of `status`. The counter is 0 when the actor starts. */
+/** The refiller's part of the node's status report. `fetchedBytes` is 0 when the actor starts. */
 export type CopyStatus = {
   /** Bytes fetched from other owners, both to replace lost data and to become an owner of a partition. */
   readonly fetchedBytes: number;
@@ -103,7 +109,7 @@ class Refill {
     if (refilled > 0) this.context.log.info("partitions were refilled", { refilled, of: losses.length });
   }
 
-  /** Finds the partitions that need no copy, with one request for all of them. */
+  /** Asks another owner for its epoch, and in which partitions it has the same data as this node. */
   async #examine(owner: NodeId, epoch: number, losses: readonly Loss[]): Promise<Source> {
     const progress = await storeOf(this.context, owner).ask("progress", {}, ASK).catch(() => null);
     if (progress === null) return { epoch: -1, same: new Set() };
@@ -114,7 +120,7 @@ class Refill {
 
   /** Fetches everything that an owner has in a partition. Returns false if data is still missing. */
   async #fetch(owner: NodeId, epoch: number, { partition, since }: Loss, source: Source): Promise<boolean> {
-    // An owner that does not know the ring change may still accept writes that the new owners do not get.
+    // An owner that does not know the new ring may still accept writes that it does not send to the new owners.
     if (source.epoch < since) return false;
     if (source.same.has(partition)) return true;
     const { core, budget } = this.options;
@@ -124,8 +130,54 @@ class Refill {
       ...between(this.context, owner, budget),
     });
     this.fetchedBytes += bytes;
-    // Damaged records at the owner are left out. Otherwise two owners with one damaged record each would wait for each
-    // other for ever.
+    // Also true if damaged records of the owner were left out. Otherwise two owners with one damaged record each would
+    // wait for each other for ever.
     return isThrough;
+  }
+}
+
+/**
+ * Decides what happens to an outdated copy. `standings`: the reports of the other owners; undefined if an owner did not
+ * answer. `sealed`: the last round of tombstone collection at this node.
+ */
+export function fateOf(
+  partition: number,
+  standings: readonly (Standing | undefined)[],
+  sealed: number,
+): "wait" | "rebuild" | "merge" {
+  const known = standings.filter((one) => one !== undefined);
+  if (known.length < standings.length) return "wait";
+  // No other copy can be fetched, or no tombstone was ever collected, so that no deleted value can come back.
+  if (known.length === 0 || Math.max(sealed, ...known.map((one) => one.sealed)) === 0) return "merge";
+  const isLossy = known.some(({ isSerious, incomplete }) => isSerious && incomplete.includes(partition));
+  return isLossy ? "merge" : "rebuild";
+}
+
+/**
+ * Asks the other owners about each partition whose copy may be outdated, and decides what happens to the copy. If all
+ * of them answer, the store also rewrites its damaged files. This can make more copies outdated. They accept no writes
+ * until a later call of this function has decided what happens to them.
+ */
+export async function resolveOutdated(
+  context: Pick<ActorContext<Protocol>, "ref">,
+  node: NodeId,
+  core: { readonly fateOf: typeof fateOf },
+  { ring, outdated, damaged }: Losses,
+): Promise<void> {
+  if (outdated.length + damaged.length === 0) return;
+  const store = storeOf(context, null);
+  const standings = new Map<NodeId, Standing>();
+  const others = new Set([...outdated, ...damaged].flatMap((partition) => sourcesOf(ring, partition, node)));
+  await Promise.all([...others].map(async (id) => {
+    const standing = await storeOf(context, id).ask("standing", {}, ASK).catch(() => null);
+    if (standing !== null) standings.set(id, standing);
+  }));
+  if (damaged.length > 0 && standings.size === others.size) store.tell("mend", {});
+  const own = await store.ask("standing", {}, ASK).catch(() => null);
+  if (own === null) return;
+  for (const partition of outdated) {
+    const asked = sourcesOf(ring, partition, node).map((id) => standings.get(id));
+    const fate = core.fateOf(partition, asked, own.sealed);
+    if (fate !== "wait") store.tell("resolve", { partition, isRebuilt: fate === "rebuild" });
   }
 }

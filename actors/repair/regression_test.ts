@@ -3,22 +3,22 @@ import type { NodeId } from "../objects/ids.ts";
 import { createRing, type Ring } from "../ring_manager/ring.ts";
 import type { Address } from "../runtime/protocol.ts";
 import { assertEquals } from "../runtime/testing/assert.ts";
-import { fateOf, resolveOutdated } from "./regression.ts";
+import { fateOf, resolveOutdated } from "./refiller.ts";
 
 const WELL: Standing = { isSerious: false, incomplete: [], sealed: 2 };
 
-Deno.test("regression: an outdated copy is neither dropped nor merged before all other owners have answered", () => {
+Deno.test("refiller: an outdated copy of a partition is neither dropped nor merged before all other owners have answered", () => {
   assertEquals(fateOf(7, [WELL, undefined], 0), "wait");
   assertEquals(fateOf(7, [undefined], 5), "wait");
 });
 
-Deno.test("regression: an outdated copy is fetched again if any owner has removed tombstones", () => {
+Deno.test("refiller: an outdated copy of a partition is fetched again if any owner has removed tombstones", () => {
   assertEquals(fateOf(7, [WELL, WELL], 0), "rebuild");
   assertEquals(fateOf(7, [{ ...WELL, sealed: 0 }], 1), "rebuild");
   assertEquals(fateOf(7, [{ ...WELL, sealed: 0 }, { ...WELL, sealed: 0 }], 0), "merge");
 });
 
-Deno.test("regression: an outdated copy is kept and merged if another owner may lack acknowledged writes", () => {
+Deno.test("refiller: an outdated copy of a partition is kept and merged if another owner may lack acknowledged writes", () => {
   assertEquals(fateOf(7, [WELL, { ...WELL, isSerious: true, incomplete: [7] }], 2), "merge");
   assertEquals(fateOf(7, [WELL, { ...WELL, isSerious: true, incomplete: [8] }], 2), "rebuild");
   assertEquals(fateOf(7, [WELL, { ...WELL, isSerious: false, incomplete: [7] }], 2), "rebuild");
@@ -57,7 +57,7 @@ async function resolved(
 
 const COLLECTED: Standing = { ...WELL, sealed: 1 };
 
-Deno.test("regression: an outdated copy is dropped or merged as soon as the other owners of its partition have answered", async () => {
+Deno.test("refiller: an outdated copy is dropped or merged as soon as the other owners of its partition have answered", async () => {
   const outdated = [0, 1, 2];
   const lossy: Standing = { isSerious: true, incomplete: [2], sealed: 0 };
   const dropped = (partition: number) => ["resolve", { partition, isRebuilt: true }];
@@ -68,13 +68,13 @@ Deno.test("regression: an outdated copy is dropped or merged as soon as the othe
   assertEquals(all.told, [dropped(0), dropped(1), merged]);
 });
 
-Deno.test("regression: damaged files are rebuilt once all other owners have answered", async () => {
+Deno.test("refiller: damaged files are rebuilt once all other owners have answered", async () => {
   const found = { damaged: [0, 1] };
   assertEquals((await resolved(found, { [A]: WELL, [B]: WELL })).told, []);
   assertEquals((await resolved(found, { [A]: WELL, [B]: WELL, [C]: WELL })).told, [["mend", {}]]);
 });
 
-Deno.test("regression: nothing happens if no copy is outdated, or if this node's own store does not answer", async () => {
+Deno.test("refiller: nothing happens if no copy of a partition is outdated, or if this node's own store does not answer", async () => {
   const standings = { [A]: WELL, [B]: WELL, [C]: WELL };
   assertEquals(await resolved({}, standings), { told: [], asked: [] });
   assertEquals((await resolved({ outdated: [0] }, { [B]: WELL })).told, []);

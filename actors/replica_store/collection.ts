@@ -5,39 +5,36 @@
  * When a hint store has **closed** a round, it holds no objects with a lower stamp, and refuses them. When a replica
  * store has **sealed** a round, it refuses objects with a lower stamp. Each step is durable before it takes effect.
  *
- * A node is **sure** if it knows that its round numbers are not outdated. Otherwise it takes them from the report of
- * one member that is sure, or else from the reports of all members. Until then, a node that is new in the cluster may
- * accept objects, because it has no old ones. But it creates no versions in its hint store, because their stamp would
- * be too low. A node whose journal may be outdated accepts no objects until it is sure.
- *
- * @module
+ * A node is **sure** if it knows that its round numbers are not outdated. Otherwise it takes the numbers from the
+ * report of one member that is sure, or else from the reports of all members. Until then, a node that is new in the
+ * cluster may accept objects, because it holds no old objects. But it creates no versions in its hint store, because
+ * their stamp would be too low. A node whose journal may be outdated accepts no objects until it is sure.
  */
 
 import type { NodeId } from "../objects/ids.ts";
 
-/** The numbers of the last rounds of tombstone collection that a node has announced, closed and sealed. */
-export interface Epochs {
-  /** The last announced round. Objects that are read or created on this node get it as their stamp. */
+/**
+ * The last rounds of tombstone collection that a node has announced, closed and sealed. Its hint store refuses objects
+ * from before the closed round, and its replica store refuses objects from before the sealed round.
+ */
+export type Epochs = {
   readonly announced: number;
-  /** The last closed round. The hint store holds no objects with a lower stamp, and refuses them. */
   readonly closed: number;
-  /** The last sealed round. The replica store refuses objects with a lower stamp. */
   readonly sealed: number;
-}
+};
 
 /** What a member reports about its rounds of tombstone collection, in every gossip message. */
 export interface Said extends Epochs {
-  /** Whether the member is sure that these round numbers are not outdated. */
+  /** Whether the member is sure that it knows the last rounds of tombstone collection. */
   readonly isSure: boolean;
 }
 
-/** Whether a node can rely on the round numbers that it has saved: see {@link CollectionOptions.trust}. */
+/** How well a node knows the rounds of tombstone collection. `new`: it just joined. `doubted`: it may lack some. */
 export type Trust = "sure" | "new" | "doubted";
 
 export interface CollectionOptions {
   readonly node: NodeId;
   readonly known: Epochs;
-  /** `sure`: the saved numbers are right. `new`: the node is new in the cluster. `doubted`: they may be outdated. */
   readonly trust: Trust;
   readonly members: () => readonly NodeId[];
   readonly save: (said: Said) => Promise<void>;
@@ -46,7 +43,7 @@ export interface CollectionOptions {
 /** The round numbers in a cluster that has never collected a tombstone. */
 export const NO_EPOCHS: Epochs = { announced: 0, closed: 0, sealed: 0 };
 
-/** Whether an object with this stamp may be older than a tombstone that was collected. */
+/** Whether an object may be older than a collected tombstone. `stamp`: the round that its sender had announced. */
 export function isStale(stamp: number, sealed: number): boolean {
   return stamp < sealed;
 }
@@ -54,7 +51,7 @@ export function isStale(stamp: number, sealed: number): boolean {
 export class Collection {
   #epochs: Epochs;
   #trust: Trust;
-  /** Maps each other member to its last report. Used only while this node is not sure of its own numbers. */
+  /** Maps each other member to its last report. Used only while this node may have missed rounds of collection. */
   readonly #heard = new Map<NodeId, Said>();
 
   constructor(readonly options: CollectionOptions) {
@@ -74,12 +71,12 @@ export class Collection {
     return this.#epochs.sealed;
   }
 
-  /** Whether this node's round numbers are right. An only member cannot receive old objects, so it is always sure. */
+  /** Whether this node knows the last rounds of tombstone collection. Always true for the only member of a cluster. */
   get isSure(): boolean {
     return this.#trust === "sure" || this.options.members().every((id) => id === this.options.node);
   }
 
-  /** Whether this node may accept objects. Objects whose stamp is too low are refused in any case. */
+  /** Whether this node may accept objects from other nodes at all. */
   get mayTake(): boolean {
     return this.#trust === "new" || this.isSure;
   }
@@ -88,27 +85,25 @@ export class Collection {
     return { ...this.#epochs, isSure: this.isSure };
   }
 
-  /** Announces a round: objects get it as their stamp. False if it is not new, or if this node is not sure. */
+  /** Announces a round of tombstone collection. Returns false for an old round, or if this node may have missed one. */
   announce(epoch: number): Promise<boolean> {
     return this.#advance(this.isSure && epoch > this.announced, { announced: epoch });
   }
 
-  /**
-   * Closes a round: from now on, hints with a lower stamp are refused. Called when the hint store holds no such hints.
-   */
+  /** Closes a round of tombstone collection: from now on, the hint store refuses hints from earlier rounds. */
   close(epoch: number): Promise<boolean> {
     return this.#advance(this.isSure && epoch === this.announced, { closed: epoch });
   }
 
-  /** Seals a round: from now on, the replica store refuses objects with a lower stamp. */
+  /** Seals a round of tombstone collection: from now on, the replica store refuses objects from earlier rounds. */
   seal(epoch: number): Promise<boolean> {
     return this.#advance(this.isSure && epoch === this.closed, { sealed: epoch });
   }
 
   /**
-   * Takes over higher round numbers from another member. A round is closed only after all members have announced it,
-   * and sealed only after all members have closed it. So if this node does not know such a round, it was not a member
-   * at that time, or it has lost its numbers since. In both cases it holds no older objects.
+   * Raises this node's round numbers if a member reports higher ones. A round is closed only after all members have
+   * announced it, and sealed only after all members have closed it. So if this node does not know such a round, it was
+   * not a member then, or has lost its round numbers since. In both cases it holds no objects from before the round.
    */
   hear(from: NodeId, said: Said): void {
     if (this.#trust !== "sure") this.#learn(from, said);
@@ -117,26 +112,26 @@ export class Collection {
     this.#adopt({ announced: Math.max(closed, sealed), closed: sealed, sealed });
   }
 
-  /** Takes over the round numbers of the member that has admitted this node to its cluster. */
+  /** Sets this node's round numbers to those of the member that has admitted it to the cluster. */
   learnFrom(said: Said): void {
     if (this.#trust === "sure" || !said.isSure) return;
     this.#becomeSure([said]);
   }
 
-  /** Forgets all rounds, because the node has entered another cluster. */
+  /** Forgets all rounds of tombstone collection, because the node has entered another cluster. */
   enter(): void {
     this.#epochs = NO_EPOCHS;
     this.#trust = "new";
     this.#heard.clear();
   }
 
-  /** Called when this node's numbers may be outdated. */
+  /** Called when this node may have missed rounds of tombstone collection. */
   doubt(): void {
     this.#trust = "doubted";
     this.#heard.clear();
   }
 
-  /** Remembers a member's report. This node is sure when a member that is sure has reported, or all members have. */
+  /** Sets this node's round numbers once a member that surely knows them, or every other member, has reported them. */
   #learn(from: NodeId, said: Said): void {
     this.#heard.set(from, said);
     const others = this.options.members().filter((id) => id !== this.options.node);
@@ -151,7 +146,7 @@ export class Collection {
     this.#adopt({ announced: Math.max(0, ...reports.map((one) => one.announced)), closed: sealed, sealed });
   }
 
-  /** Uses higher numbers. This is always safe, so it takes effect before the numbers are saved. */
+  /** Raises this node's round numbers. Higher numbers are always safe, so they are used even before they are saved. */
   #adopt(epochs: Epochs): void {
     this.#raise(epochs);
     this.options.save(this.said()).catch(() => {}); // if this fails, members report them again after a restart

@@ -43,7 +43,7 @@ function write(text: string | null, id: string, dot: { actor: string; counter: n
   return { context: [], value, crc32c: sum, requestId: id.repeat(16), wallMs: 1, dot };
 }
 
-Deno.test("collection: a round of collection takes effect only when it is saved on the disk, and begins only once", async () => {
+Deno.test("tombstone collection: a round of collection takes effect only when it is saved on the disk, and begins only once", async () => {
   const saved: Said[] = [];
   const one = collectionOf("sure", NO_EPOCHS, saved);
   const announcing = one.announce(4);
@@ -55,14 +55,14 @@ Deno.test("collection: a round of collection takes effect only when it is saved 
   assert(await one.close(5) && await one.seal(5));
 });
 
-Deno.test("collection: a round of collection that cannot be saved on the disk does not take effect", async () => {
+Deno.test("tombstone collection: a round of collection that cannot be saved on the disk does not take effect", async () => {
   const save = () => Promise.reject(new Error("the disk is full"));
   const options = { node: IDS[0]!, known: NO_EPOCHS, trust: "sure", members: () => IDS, save } as const;
   const one = new Collection(options);
   assertEquals([await one.announce(1), one.announced], [false, 0]);
 });
 
-Deno.test("collection: a node that may have forgotten collections stores no objects until other members report theirs", () => {
+Deno.test("tombstone collection: a node that may have forgotten collections stores no objects until others have told it about them", () => {
   const said = { announced: 9, closed: 7, sealed: 6 };
   const one = collectionOf("doubted", { announced: 3, closed: 3, sealed: 3 });
   assertEquals([one.isSure, one.mayTake], [false, false]);
@@ -75,7 +75,7 @@ Deno.test("collection: a node that may have forgotten collections stores no obje
   assert(two.mayTake && two.sealed === 6);
 });
 
-Deno.test("collection: a node that is the only member need not ask others which tombstones were collected", () => {
+Deno.test("tombstone collection: a node that is the only member need not ask others which tombstones were collected", () => {
   const isSureAmong = (members: readonly string[]) => {
     const save = () => Promise.resolve();
     const options = {
@@ -90,7 +90,7 @@ Deno.test("collection: a node that is the only member need not ask others which 
   assertEquals([IDS.slice(0, 1), IDS.slice(1), IDS].map(isSureAmong), [true, false, false]);
 });
 
-Deno.test("collection: a node accepts from other members that a round has ended, but not that one has begun", () => {
+Deno.test("tombstone collection: a node believes other members that a round of collection has ended, but not that one has begun", () => {
   const saved: Said[] = [];
   const one = collectionOf("sure", { announced: 3, closed: 3, sealed: 3 }, saved);
   one.hear(IDS[1]!, { announced: 5, closed: 3, sealed: 3, isSure: true });
@@ -109,7 +109,7 @@ Deno.test("collection: a node accepts from other members that a round has ended,
   assertEquals(saved.length, writes, "known numbers are not saved again");
 });
 
-Deno.test("collection: a new node learns from the member that admits it which tombstones were collected", () => {
+Deno.test("tombstone collection: a new node learns from the member that admits it which tombstones were collected", () => {
   const said = { announced: 9, closed: 8, sealed: 7 };
   const one = collectionOf("new");
   one.learnFrom({ ...said, isSure: false });
@@ -120,7 +120,7 @@ Deno.test("collection: a new node learns from the member that admits it which to
   assertEquals(one.sealed, 7, "a node that is sure ignores the report");
 });
 
-Deno.test("collection: after damage or a change of its cluster, a node ignores earlier reports of other members", () => {
+Deno.test("tombstone collection: after damage or a change of its cluster, a node ignores earlier reports of other members", () => {
   for (const forget of ["doubt", "enter"] as const) {
     const one = collectionOf("doubted");
     one.hear(IDS[1]!, { ...NO_EPOCHS, isSure: false });
@@ -132,7 +132,7 @@ Deno.test("collection: after damage or a change of its cluster, a node ignores e
   }
 });
 
-Deno.test("doomstone: a late tombstone does not delete a new value of a key that was collected", () => {
+Deno.test("a late tombstone does not delete a new value of a key whose tombstone was collected (Riak's doomstone bug)", () => {
   const tombstone = tombstoneOf("old");
   assert(isDeleted(tombstone));
   // The key was collected, and the same actor writes it again. The actor's counter runs over all keys, so the
@@ -190,7 +190,7 @@ Deno.test("replica store: it reports that it is not healthy while its engine ref
   await stage.stop();
 });
 
-Deno.test("replica store: a copy that may be outdated is neither sent nor changed until it was dropped or confirmed", async () => {
+Deno.test("replica store: a copy that may be outdated is neither sent nor changed before the node has decided to drop or to keep it", async () => {
   const open = async (isRebuilt: boolean) => {
     const stage = await storeStage({ others: OTHERS });
     await stage.write(objectOf("v"), 1);

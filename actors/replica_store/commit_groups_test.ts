@@ -11,8 +11,9 @@ function open() {
   const heard: string[] = [];
   let group = Promise.withResolvers<void>();
   const engine = { write: () => group.promise };
-  const groups = new CommitGroups(engine, fake().environment.log, ({ ticket }, answer) => {
-    heard.push(`${ticket} ${answer.ok ? "ok" : answer.definite ? "refused" : "in doubt"}`);
+  const groups = new CommitGroups(engine, fake().environment.log, (waiters, answer) => {
+    const outcome = answer.ok ? "ok" : answer.definite ? "refused" : "in doubt";
+    heard.push(...waiters.map(({ ticket }) => `${ticket} ${outcome}`));
   });
   return {
     heard,
@@ -42,7 +43,7 @@ Deno.test("commit groups: all writes of a group are acknowledged together, when 
   assertEquals(heard.at(-1), "4 ok");
 });
 
-Deno.test("commit groups: if a group fails, its writes are not acknowledged until a repeated write is durable", async () => {
+Deno.test("commit groups: after a group of writes has failed, no write is acknowledged until a later group is durable", async () => {
   const { heard, groups, write, join, settle } = open();
   write(1);
   await settle(new EngineError("full", "no space"));

@@ -1,16 +1,12 @@
 /**
- * Finds the keys whose values have expired. `actors/repair/expirer.ts` deletes them.
+ * Finds the keys whose values have all expired. `actors/repair/expirer.ts` deletes them.
  *
- * A replica does not remove an expired value on its own: if the clocks of two replicas differed, one replica would
- * remove the value, and repair would bring it back. Instead the value is deleted by a write that replaces exactly the
- * expired versions.
+ * A replica does not remove an expired value on its own, because repair would bring it back from a replica whose clock
+ * is behind. Instead the value is deleted by a write that replaces exactly the expired versions.
  *
- * The store remembers for each partition when its first key is due. When that time has come, it reads the partition,
- * one page at a time. A key is due when all its values have expired: readers do not get expired values anyway. The
- * owners of a partition take turns: the second owner deletes only keys that the first owner should have deleted long
- * ago. So usually only one owner creates a tombstone.
- *
- * @module
+ * The store remembers for each partition when its first key expires. At that time, it reads the whole partition, one
+ * page at a time. The second owner of a partition deletes an expired key only if the first owner has not done so in
+ * time. So usually only one owner creates a tombstone.
  */
 
 import type { Clock } from "../objects/clock.ts";
@@ -18,49 +14,45 @@ import type { StoredObject } from "../objects/object.ts";
 import { ageOf, counted, hasTally } from "../objects/tally.ts";
 import type { Records } from "./records.ts";
 
-/** Each owner of a partition waits this much longer than the previous owner, before it deletes an expired key. */
+/** Each owner of a partition waits this much longer than the previous owner before it deletes an expired key. */
 const TURN_MS = 15_000;
-/** An expired key is reported again after this time, in case its delete has failed. */
+/** If an expired key still exists after this time, its delete may have failed, and is repeated. */
 const AGAIN_MS = 30_000;
 const PAGE = { limit: 256, limitBytes: 512 * 1024 };
 
-/** A key whose values have all expired. */
 export interface ExpiredKey {
   readonly key: Uint8Array;
-  /** The clock of the key's object. The delete replaces the versions that this clock covers. */
+  /** The version vector of the key. The delete replaces only the versions that this vector includes. */
   readonly clock: Clock;
-  /** When the youngest of the values was written. */
+  /** When the newest of the expired values was written, in milliseconds since 1970. */
   readonly ageMs: number;
   readonly expiresMs: number;
 }
 
-/** The result of reading one page of a partition: its expired keys, and the number of bytes read. */
+/** The expired keys in one page of a partition, and the number of bytes read. */
 export interface ExpiryStep {
-  readonly partition: number;
   readonly due: readonly ExpiredKey[];
   readonly readBytes: number;
 }
 
-/** When the last value of an object expires. Infinity if a value never expires, or if there are only tombstones. */
+/** When all values of an object have expired. Infinity if one never expires, or if the object has only tombstones. */
 export function expiresAt({ siblings }: StoredObject): number {
   let last = -Infinity;
-  for (
-    const { tombstone, expiresMs = Infinity } of siblings.some(hasTally) ? [counted(siblings)] : siblings
-  ) {
-    if (!tombstone) last = Math.max(last, expiresMs);
+  for (const { tombstone, expiresMs } of siblings.some(hasTally) ? [counted(siblings)] : siblings) {
+    if (!tombstone) last = Math.max(last, expiresMs ?? Infinity);
   }
   return last === -Infinity ? Infinity : last;
 }
 
 export class Expiry {
-  /** Maps each partition to the earliest time at which one of its keys can be due. */
+  /** Maps each partition to the earliest time at which a key in it may expire. */
   readonly #soonest = new Map<number, number>();
-  /** The partition that is being read, and the earliest time at which one of the keys read so far can be due. */
+  /** The partition that is being read, and the earliest time at which one of the keys read so far may expire. */
   #current: { readonly partition: number; after: Uint8Array | null; soonest: number } | null = null;
 
   constructor(readonly records: Records) {}
 
-  /** Remembers when an object expires. Called for each object that is stored, or that a survey reads (`trees.ts`). */
+  /** Remembers when an object expires. Called for each object that is written, or read to build a hash tree. */
   note(partition: number, object: StoredObject): void {
     const at = expiresAt(object);
     if (at < this.#soonestOf(partition)) this.#soonest.set(partition, at);
@@ -69,8 +61,8 @@ export class Expiry {
   }
 
   /**
-   * Reads one page of a partition that has an expired key; null if there is no such partition. `turnOf` returns the
-   * position of this node among the owners of a partition. It is negative if the node is not an owner.
+   * Reads one page of a partition and returns its expired keys. Returns null if no key can have expired yet. `turnOf`
+   * returns the position of this node among the owners of a partition; -1 if it is not an owner.
    *
    * @throws {EngineError} `io`
    */
@@ -87,8 +79,7 @@ export class Expiry {
     const { entries, done } = await this.records.engine.scan(options);
     const due: ExpiredKey[] = [];
     let readBytes = 0;
-    // Later owners wait longer. Otherwise they would delete a key again if the first owner's delete has not arrived
-    // yet.
+    // The second and later owners wait longer, so that the delete by the first owner can arrive.
     const patientMs = nowMs - TURN_MS * Math.max(0, turnOf(partition));
     for (const { key, record } of entries) {
       readBytes += key.length + record.length;
@@ -108,7 +99,7 @@ export class Expiry {
       this.#soonest.set(partition, current.soonest);
       this.#current = null;
     }
-    return { partition, due, readBytes };
+    return { due, readBytes };
   }
 
   #soonestOf(partition: number): number {

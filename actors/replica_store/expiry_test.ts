@@ -68,7 +68,6 @@ class Stage {
         return partition === 2 ? turn : -1;
       });
       if (step === null) return due;
-      assertEquals(step.partition, 2);
       due.push(...step.due.map(({ key }) => key[0]!));
     }
   }

@@ -1,62 +1,55 @@
 /**
  * The incomplete partitions of a replica store: those that may lack writes which the store once acknowledged.
  *
- * It takes many messages to refill a partition. Meanwhile the store may restart without its data, it may lose more
- * data, or a new ring may name other owners to fetch from. A refill that began before such an event must not mark the
- * partition as complete. So every loss has a random id, and each of these events gives the partition a new id. When a
- * refill ends, it marks the partition as complete only if the id is still the same.
+ * While a partition is refilled, the store may restart without its data, the partition may lose more data, or a new
+ * ring may name other owners to fetch from. Each of these events gives the partition a new random loss id. A refill
+ * marks the partition as complete only if this id has not changed since the refill began.
  *
- * While the ring changes, this node may have to copy partitions from other nodes. These partitions are called awaited.
- * They are fetched in the same way, but do not count as incomplete, because no acknowledged write is missing. Usually
- * this node does not own them yet. But if a partition gets fewer owners, the remaining owners must copy it, too. They
- * continue to serve it meanwhile.
- *
- * @module
+ * When the ring changes, this node may have to copy partitions from other nodes. These partitions are called awaited.
+ * They are fetched in the same way, but do not count as incomplete. Usually, this node does not own them yet. But if a
+ * partition gets fewer owners, each remaining owner copies it from all former owners, and serves reads meanwhile.
  */
 
 import type { Ring } from "../ring_manager/ring.ts";
 import type { Loss } from "./protocol.ts";
 
 export interface IncompleteOptions {
-  /** Whether this node owns a partition, or will own it, according to the latest ring. */
+  /** Whether this node owns a partition, or will own it. */
   readonly isOwner: (partition: number) => boolean;
   /** The nodes from which a partition has to be fetched, according to a ring. */
   readonly sourcesOf: (ring: Ring, partition: number) => readonly string[];
-  /** The epoch since which a partition has its current owners. */
+  /** The epoch (version of the ring) in which a partition got its current owners. */
   readonly since: (partition: number) => number;
   readonly newLossId: () => string;
-  /** Saves a note that data was lost, for the next start. Rejects if saving fails. */
+  /** Saves a note for the next start that acknowledged writes may be missing. Rejects if saving fails. */
   readonly onIncomplete: () => Promise<void>;
   readonly onComplete: () => void;
 }
 
 export class IncompletePartitions {
-  /** `isServed`: the partition has to be copied for a change of the ring, but this node owns it and serves it. */
+  /** The partitions to fetch from other owners. `isServed`: meanwhile, this node answers reads from its own copy. */
   readonly #losses = new Map<number, { readonly lossId: string; readonly isServed: boolean }>();
-  /** Maps each partition that this node must copy for a change of the ring to the epoch at which that change began. */
+  /** For each partition that this node must copy because the ring changes: the epoch in which this change began. */
   readonly #awaited = new Map<number, number>();
-  #ring: Ring;
 
-  constructor(readonly options: IncompleteOptions, ring: Ring) {
-    this.#ring = ring;
-  }
+  constructor(readonly options: IncompleteOptions, public ring: Ring) {}
 
-  /** How many partitions are incomplete. Partitions that are only copied for a change of the ring do not count. */
+  /** The number of incomplete partitions, without those that are only copied because the ring changes. */
   get size(): number {
     return this.#losses.size - this.awaited;
   }
 
-  /** How many partitions this node still has to copy for a change of the ring. */
+  /** How many partitions this node still has to copy from other nodes because the ring changes. */
   get awaited(): number {
     return [...this.#awaited.keys()].filter((partition) => this.#losses.has(partition)).length;
   }
 
-  /** Whether the copy of a partition is incomplete, so that its answers do not count towards R. */
+  /** Whether this node's copy of a partition is incomplete, so that reads from it do not count towards R. */
   has(partition: number): boolean {
     return this.#losses.get(partition)?.isServed === false;
   }
 
-  /** Whether a partition still has to be copied from other owners, although this node may serve it already. */
+  /** Whether this node still has to copy a partition from other owners. */
   lacks(partition: number): boolean {
     return this.#losses.has(partition);
   }
@@ -66,17 +59,17 @@ export class IncompletePartitions {
     const losses = [...this.#losses].map(([partition, { lossId }]) => (
       { partition, lossId, since: since(partition) }
     ));
-    return { ring: this.#ring, losses };
+    return { ring: this.ring, losses };
   }
 
-  /** Whether `lossId` is the id of the partition's latest loss. */
+  /** Whether the partition has lost no more data since it got this loss id. */
   isLatest(partition: number, lossId: string): boolean {
     return this.#losses.get(partition)?.lossId === lossId;
   }
 
-  /** Marks all partitions as incomplete. The caller must save this for the next start. */
+  /** Marks all partitions as incomplete, but only in memory. */
   loseAll(): void {
-    this.lack(Array.from({ length: this.#ring.partitions }, (_, partition) => partition));
+    this.lack(Array.from({ length: this.ring.partitions }, (_, partition) => partition));
   }
 
   /** Marks partitions as incomplete, for example because this node now owns them but has not copied them. */
@@ -85,14 +78,14 @@ export class IncompletePartitions {
     for (const partition of partitions) if (this.#canRefill(partition)) this.#losses.set(partition, loss);
   }
 
-  /** Marks a partition as incomplete before data is lost. If this resolves to false, the caller must keep the data. */
+  /** Marks a partition as incomplete, also on disk. If it resolves to false, the caller must not delete any data. */
   async lose(partition: number): Promise<boolean> {
     if (!this.#canRefill(partition)) return true;
     this.lack([partition]);
     return await this.options.onIncomplete().then(() => true, () => false);
   }
 
-  /** Marks a partition as complete after a refill. Ignored if the refill was for an earlier loss. */
+  /** Marks a partition as complete after a refill. Ignored if more data was lost since the refill began. */
   regain(partition: number, lossId: string): void {
     if (!this.isLatest(partition, lossId)) return;
     this.#losses.delete(partition);
@@ -100,16 +93,12 @@ export class IncompletePartitions {
   }
 
   /**
-   * Uses a new ring. If a partition must now be fetched from other nodes, its refill starts again. `awaited`: the
-   * partitions that this node has to copy. `incoming`: the partitions in `awaited` that it does not own yet.
+   * Uses a new ring. If a partition must now be fetched from different nodes than before, its refill starts again.
+   * `awaited`: the partitions that this node has to copy. `incoming`: those of them that it does not own yet.
    */
-  takeRing(
-    ring: Ring,
-    awaited: ReadonlySet<number> = new Set(),
-    incoming: ReadonlySet<number> = awaited,
-  ): void {
-    const before = this.#ring;
-    this.#ring = ring;
+  takeRing(ring: Ring, awaited: ReadonlySet<number>, incoming: ReadonlySet<number>): void {
+    const before = this.ring;
+    this.ring = ring;
     const isNext = ring.clusterId === before.clusterId && ring.epoch <= before.epoch + 1;
     const { sourcesOf } = this.options;
     const isSame = (partition: number) =>
@@ -133,8 +122,8 @@ export class IncompletePartitions {
     }
   }
 
-  /** Whether other owners may have more data. False for the only member of a cluster: it serves what is left. */
+  /** Whether the partition can be fetched from other owners. False for the only member of a cluster. */
   #canRefill(partition: number): boolean {
-    return this.#ring.members.length > 1 && this.options.isOwner(partition);
+    return this.ring.members.length > 1 && this.options.isOwner(partition);
   }
 }

@@ -24,6 +24,8 @@ function incomplete(newLossId: () => string, more: Partial<IncompleteOptions> = 
   return new IncompletePartitions(options, ring);
 }
 
+const NONE: ReadonlySet<number> = new Set();
+
 /** The source of every partition: the first member if the epoch is even, otherwise the second. */
 function sourcesOf({ epoch }: Ring): string[] {
   return [ids[epoch % 2]!];
@@ -52,7 +54,7 @@ function repairsNothingElse(newLossId: () => string): void {
         if (!lostSince && begun !== "") isWhole = true;
       } else {
         if (what === "lose") void state.lose(0);
-        else if (what === "ring") state.takeRing({ ...ring, epoch: ++epoch });
+        else if (what === "ring") state.takeRing({ ...ring, epoch: ++epoch }, NONE, NONE);
         else {
           state = incomplete(newLossId);
           state.loseAll();
@@ -73,7 +75,7 @@ Deno.test("incomplete partitions: planted bug: all losses have the same id, so f
   assertThrows(() => repairsNothingElse(() => "the same"));
 });
 
-Deno.test("incomplete partitions: if a loss of data cannot be recorded, the caller is told to keep the data", async () => {
+Deno.test("incomplete partitions: if a loss of data cannot be recorded, the caller is told to keep the damaged data", async () => {
   assert(await incomplete(counting()).lose(0));
   const onIncomplete = () => Promise.reject(new Error("no disk"));
   assert(!await incomplete(counting(), { onIncomplete }).lose(0));
@@ -83,7 +85,7 @@ Deno.test("incomplete partitions: in a cluster of one node, no partition is inco
   const state = incomplete(counting());
   state.loseAll();
   assertEquals(state.size, 3);
-  state.takeRing({ ...ring, epoch: 2, members: members.slice(0, 1), owners: [[0], [0], [0]] });
+  state.takeRing({ ...ring, epoch: 2, members: members.slice(0, 1), owners: [[0], [0], [0]] }, NONE, NONE);
   assertEquals(state.size, 0);
   assert(await state.lose(0));
   assertEquals(state.size, 0);
@@ -107,27 +109,28 @@ Deno.test("incomplete partitions: a new ring does not restart the fetching of lo
   );
   same.loseAll();
   const [lost] = same.list().losses;
-  same.takeRing(again);
+  same.takeRing(again, NONE, NONE);
   assertEquals(same.list().losses[0]!.lossId, lost!.lossId);
-  same.takeRing({ ...again, epoch: 9 });
+  same.takeRing({ ...again, epoch: 9 }, NONE, NONE);
   assert(same.list().losses[0]!.lossId !== lost!.lossId, "the owners may have changed in the missed rings");
-  state.takeRing(again);
+  state.takeRing(again, NONE, NONE);
   assert(state.list().losses[0]!.lossId !== before!.lossId, "the data must be fetched from other owners");
 });
 
 Deno.test("incomplete partitions: a partition that moves to this node is copied once, and does not count as lost data", () => {
   const state = incomplete(counting());
+  const moving = new Set([2]);
   const joining = (since: number) => ({
     ...ring,
     epoch: 2 * since,
     change: { since, joining: null, leaving: null, gone: [], motions: [] },
   });
-  state.takeRing(joining(1), new Set([2]));
+  state.takeRing(joining(1), moving, moving);
   assertEquals([state.size, state.awaited, state.has(2)], [0, 1, true]);
   state.regain(2, state.list().losses[0]!.lossId);
-  state.takeRing(joining(1), new Set([2]));
+  state.takeRing(joining(1), moving, moving);
   assertEquals(state.has(2), false);
-  state.takeRing(joining(2), new Set([2]));
+  state.takeRing(joining(2), moving, moving);
   assertEquals(
     [state.awaited, state.has(2)],
     [1, true],
@@ -135,15 +138,15 @@ Deno.test("incomplete partitions: a partition that moves to this node is copied 
   );
 });
 
-Deno.test("incomplete partitions: while an owner copies its partition, its reads still count, unless it has lost data", async () => {
+Deno.test("incomplete partitions: an owner that copies its partition during a ring change still counts in reads, unless it has lost data", async () => {
   const state = incomplete(counting());
   const change = { since: 2, joining: null, leaving: null, gone: [], motions: [] };
   const moving = { ...ring, epoch: 2, change };
-  state.takeRing(moving, new Set([0, 1]), new Set());
+  state.takeRing(moving, new Set([0, 1]), NONE);
   assertEquals([state.has(0), state.lacks(0), state.size], [false, true, 0]);
   await state.lose(1);
   assertEquals([state.has(0), state.has(1)], [false, true]);
-  state.takeRing({ ...moving, epoch: 3, change: null });
+  state.takeRing({ ...moving, epoch: 3, change: null }, NONE, NONE);
   assertEquals([state.lacks(0), state.has(1)], [false, true]);
   assertEquals([state.size, state.awaited], [1, 0], "the change of the ring no longer waits for the copy");
 });
@@ -162,12 +165,12 @@ Deno.test("incomplete partitions: the store is told when the last incomplete par
   assertEquals(wholesAfter, [0, 1]);
 });
 
-Deno.test("incomplete partitions: while a partition is copied, reads of it do not count if it has lost data", async () => {
+Deno.test("incomplete partitions: after a loss of data, a node does not count in reads, even if a ring change makes it copy the partition", async () => {
   const state = incomplete(counting());
   const has = () => [0, 1, 2].map((partition) => state.has(partition));
   await state.lose(0);
   const change = { since: 2, joining: null, leaving: null, gone: [], motions: [] };
-  state.takeRing({ ...ring, epoch: 2, change }, new Set([0, 1, 2]), new Set());
+  state.takeRing({ ...ring, epoch: 2, change }, new Set([0, 1, 2]), NONE);
   assertEquals([has(), state.lacks(2)], [[true, false, false], true]);
   state.regain(1, state.list().losses.find(({ partition }) => partition === 1)!.lossId);
   state.lack([1]);

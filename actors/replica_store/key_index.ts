@@ -1,9 +1,7 @@
 /**
  * An index of the keys in a replica store: the hash trees, the keys with tombstones or old metadata that can be
- * removed, and the times at which values expire. Every write updates it. After a start it is filled by the survey that
- * builds the hash trees (`trees.ts`).
- *
- * @module
+ * removed, and the times at which values expire. Every write updates it. After a start, the store reads all records to
+ * build the hash trees (`trees.ts`), and also fills this index.
  */
 
 import type { EncodedObject } from "../objects/ids.ts";
@@ -17,18 +15,18 @@ import type { ReplicaStoreCore } from "./options.ts";
 import type { ReplicaStoreProtocol } from "./protocol.ts";
 import { Trees } from "./trees.ts";
 
-/** The most keys that {@link KnownKeys} remembers for one partition, and for all partitions together. */
+/** The most keys that {@link KnownKeys} remembers for one partition. `MOST` limits those of all partitions together. */
 const MOST_OF_ONE = 1_000;
 const MOST = 65_536;
 
-/** The pause between two slices of a survey (`trees.ts`), and the pause after a slice that could not be read. */
+/** The pause between two steps of building the hash trees. After a failed step, it is `SURVEY_AGAIN_MS`. */
 const SURVEY_PAUSE_MS = 1;
 const SURVEY_AGAIN_MS = 1_000;
 
 export class KeyIndex {
   /** Keys that hold only tombstones. */
   readonly tombstones = new KnownKeys(isDeleted);
-  /** Keys that hold a value, and also much old metadata that can be removed (`objects/history.ts`). */
+  /** Keys with a value whose version vector or list of replaced requests has become long (`objects/history.ts`). */
   readonly histories: KnownKeys;
   readonly expiry: Expiry;
   readonly trees: Trees;
@@ -50,11 +48,12 @@ export class KeyIndex {
   }
 
   /**
-   * Updates the index after a write. `before` is the old record: null if there was none, undefined if it was damaged.
+   * Updates the index after a write. `object` is the new object; null if it certainly has no tombstone, no expiry and
+   * no old metadata. `before` is the old record: null if there was none, undefined if it was damaged.
    */
   onWrite(
     { partition, key }: { readonly partition: number; readonly key: Uint8Array },
-    object: StoredObject,
+    object: StoredObject | null,
     record: EncodedObject,
     before: EncodedObject | null | undefined,
   ): void {
@@ -68,7 +67,7 @@ export class KeyIndex {
     this.trees.forget(partition);
   }
 
-  /** If a partition had more keys than could be remembered, and the remembered keys are gone, surveys it again. */
+  /** If a partition had more keys to clean up than can be remembered, looks for the rest of them. */
   surveyExhausted(): void {
     for (const known of [this.tombstones, this.histories]) {
       const partition = known.takeExhausted();
@@ -76,7 +75,7 @@ export class KeyIndex {
     }
   }
 
-  /** Surveys one slice, and schedules the next one. Between two slices the store handles other messages. */
+  /** Reads a part of the store to build the hash trees, and schedules the next part. Clients are served in between. */
   async survey(): Promise<void> {
     const result = await this.trees.survey();
     this.#isSurveying = false;
@@ -89,28 +88,28 @@ export class KeyIndex {
     this.context.after(delayMs, "survey", {});
   }
 
-  #note(partition: number, key: Uint8Array, object: StoredObject): void {
-    this.expiry.note(partition, object);
+  #note(partition: number, key: Uint8Array, object: StoredObject | null): void {
+    if (object !== null) this.expiry.note(partition, object);
     this.tombstones.note(partition, key, object);
     this.histories.note(partition, key, object);
   }
 }
 
 /**
- * Remembers the keys whose objects pass a test. If a partition has more of them than can be remembered, it is surveyed
- * again when the remembered keys are gone.
+ * Remembers the keys whose objects satisfy `isOne`. If a partition has too many of these keys, only some are
+ * remembered. When all of them are cleaned up, the store reads the partition again to find the others.
  */
 export class KnownKeys {
   size = 0;
   /** The number of keys whose tombstones or old metadata were removed since the start. */
   collected = 0;
-  /** Partitions in which more keys pass the test than can be remembered. */
+  /** Partitions that have more keys to clean up than can be remembered. */
   readonly #more = new Set<number>();
   readonly #keys = new Map<number, Set<string>>();
 
   constructor(readonly isOne: (object: StoredObject) => boolean) {}
 
-  /** Remembers or forgets a key, depending on its present object; null if there is none. */
+  /** Remembers a key if its object satisfies `isOne`. Otherwise, or if `object` is null, forgets the key. */
   note(partition: number, key: Uint8Array, object: StoredObject | null): void {
     const keys = this.#keys.get(partition);
     if (object === null || !this.isOne(object)) {
@@ -142,7 +141,7 @@ export class KnownKeys {
     this.#more.delete(partition);
   }
 
-  /** Returns a partition that must be surveyed again, because its remembered keys are gone; null if there is none. */
+  /** Returns a partition that had too many keys to remember, and whose remembered keys are all cleaned up; or null. */
   takeExhausted(): number | null {
     if (this.size >= MOST) return null;
     for (const partition of this.#more) {

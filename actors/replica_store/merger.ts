@@ -1,22 +1,16 @@
 /**
- * Merges the objects that another owner sends in an exchange (`actors/repair/exchange.ts`).
- *
- * They are merged like any other write, so they may arrive twice, late, or between client writes. The store accepts
- * more objects only when the previous ones are durable. So the data of at most one message waits for a slow disk.
- *
- * @module
+ * Merges the objects that another owner sends in an exchange (`actors/repair/exchange.ts`). The store accepts more
+ * objects only when the previous ones are durable. So the data of at most one message waits for a slow disk.
  */
 
 import type { EncodedObject } from "../objects/ids.ts";
 import type { StoredObject } from "../objects/object.ts";
 import type { CommitGroup, Waiter } from "./commit_groups.ts";
 import type { ObjectStore } from "./object_store.ts";
-import type { ReplicaWrite } from "./protocol.ts";
+import type { PartitionEntry, ReplicaWrite } from "./protocol.ts";
 import type { Records } from "./records.ts";
-import type { PartitionEntry } from "./placement.ts";
 import type { MergeAnswer } from "./tree_protocol.ts";
 
-/** An object that another node has sent, and the coordinator that waits for the answer. */
 export type Incoming = Waiter & Pick<ReplicaWrite, "partition" | "key" | "object">;
 
 /** Merges an object into the stored object. Returns false if the store refused it. */
@@ -48,7 +42,8 @@ export class Merger {
       const incoming = objects.decode(object);
       if (incoming === null || objects.renewIfAhead(incoming.clock)) return "refused";
       const body = { partition, key, object, ticket: 0, from: "" };
-      const stored = objects.read(partition, key, (local) => this.one(body, local, incoming), () => false);
+      const local = objects.read(partition, key);
+      const stored = typeof local !== "string" && this.one(body, local, incoming);
       if (!(stored instanceof Promise ? await stored : stored)) return "refused";
       this.#group = objects.groups.newest;
     }

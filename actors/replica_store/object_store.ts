@@ -1,8 +1,6 @@
 /**
- * The common part of the replica store and the hint store. Both read objects from an engine, name the versions
- * that they create, and answer coordinators.
- *
- * @module
+ * The common part of the replica store and the hint store. Both read objects from an engine, create versions with
+ * unique ids, and answer coordinators.
  */
 
 import type { Engine } from "../../storage/engine.ts";
@@ -25,34 +23,29 @@ import type {
 } from "./protocol.ts";
 import { Records } from "./records.ts";
 
-/** Why a store refuses a write. With the code `wrong-epoch`, `epoch` is the epoch of the store's ring. */
+/** Why a store refuses a write. `epoch` is the epoch of the store's ring, and only set for the code `wrong-epoch`. */
 export interface Refusal {
   readonly code: WriteRefusal;
   readonly epoch?: number;
 }
 
-/** Reads objects, names versions and answers coordinators, for one store. */
 export class ObjectStore extends Records {
-  /** Names the versions that this store creates. */
+  /** Gives each version that this store creates a unique id (a dot). */
   readonly dots: Dots;
   /** Writes records, and acknowledges them when they are durable. */
   readonly groups: CommitGroups;
-  readonly #node: NodeId;
-  readonly #context: Pick<ActorContext<Protocol>, "ref">;
   readonly #coordinators = new Map<NodeId, Ref<CoordinatorProtocol>>();
 
   constructor(
-    node: NodeId,
+    readonly node: NodeId,
     engine: Engine,
-    context: Pick<ActorContext<Protocol>, "environment" | "log" | "ref">,
+    readonly context: Pick<ActorContext<Protocol>, "environment" | "log" | "ref">,
     core: Pick<ReplicaStoreCore, "newActorId" | "verifyValues">,
   ) {
     const { log, environment: { random } } = context;
     super(engine, log, core.verifyValues);
     this.dots = new Dots(() => core.newActorId(random, node));
-    this.groups = new CommitGroups(engine, log, (waiter, answer) => this.answerWrite(waiter, answer));
-    this.#node = node;
-    this.#context = context;
+    this.groups = new CommitGroups(engine, log, (...group) => this.#answerGroup(...group));
   }
 
   /** Makes everything durable and closes the engine. */
@@ -62,8 +55,8 @@ export class ObjectStore extends Records {
   }
 
   /**
-   * Takes a new actor id if the clock contains a dot of the current id that this store never issued. Then the id was
-   * used before, or another store uses it now. Returns whether a new id was taken.
+   * Takes a new actor id for version vectors if `seen` contains a version with the current id that this store never
+   * created. For example, the data directory may be an old backup. Returns whether a new id was taken.
    */
   renewIfAhead(seen: Clock): boolean {
     if (!this.dots.isAhead(seen)) return false;
@@ -74,10 +67,7 @@ export class ObjectStore extends Records {
     return true;
   }
 
-  /**
-   * Decodes the object of a write. If there is a `refusal`, or the object is not valid, tells the coordinator that the
-   * write is refused, and returns null.
-   */
+  /** Decodes the object of a write. If it is damaged or `refusal` is not null, refuses the write and returns null. */
   accept(body: ReplicaWrite, refusal: Refusal | null): StoredObject | null {
     const object = refusal === null ? this.decode(body.object) : null;
     if (object !== null && !this.renewIfAhead(object.clock)) return object;
@@ -88,24 +78,39 @@ export class ObjectStore extends Records {
 
   answerRead({ ticket, from, span }: ReplicaRead, answer: ReadAnswer): void {
     span?.end(answer.ok ? null : answer.code);
-    this.#coordinator(from).tell("replicaRead", { ticket, replica: this.#node, answer });
+    this.#coordinator(from).tell("replicaRead", { ticket, replica: this.node, answer });
   }
 
   answerWrite({ ticket, from, span }: Waiter, answer: WriteAnswer): void {
     span?.end(answer.ok ? null : answer.code);
     if (ticket === 0) return;
-    this.#coordinator(from).tell("replicaWrote", { ticket, replica: this.#node, answer });
+    this.#coordinator(from).tell("replicaWrote", { ticket, replica: this.node, answer });
+  }
+
+  /** Answers all writes of a group, which have either become durable or failed together. */
+  #answerGroup(waiters: readonly Waiter[], answer: WriteAnswer): void {
+    if (!answer.ok) return waiters.forEach((waiter) => this.answerWrite(waiter, answer));
+    const stored = new Map<NodeId, number[]>();
+    for (const { ticket, from, span } of waiters) {
+      span?.end();
+      const tickets = stored.get(from);
+      if (tickets !== undefined) tickets.push(ticket);
+      else if (ticket !== 0) stored.set(from, [ticket]);
+    }
+    for (const [node, tickets] of stored) {
+      this.#coordinator(node).tell("stored", { tickets, replica: this.node });
+    }
   }
 
   /** Tells this node's coordinator that a version was created, or why no version was created. */
   answerMint(ticket: number, answer: MintAnswer): void {
-    this.#coordinator(this.#node).tell("minted", { ticket, answer });
+    this.#coordinator(this.node).tell("minted", { ticket, answer });
   }
 
   #coordinator(node: NodeId): Ref<CoordinatorProtocol> {
     let ref = this.#coordinators.get(node);
     if (ref === undefined) {
-      ref = this.#context.ref({ node, actor: "coordinator" });
+      ref = this.context.ref({ node, actor: "coordinator" });
       this.#coordinators.set(node, ref);
     }
     return ref;

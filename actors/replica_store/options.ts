@@ -1,8 +1,4 @@
-/**
- * The options of the replica store, and its decisions that are pure functions.
- *
- * @module
- */
+/** The options of the replica store, and the pure functions that make its decisions. */
 
 import type { Engine } from "../../storage/engine.ts";
 import type { ConflictPolicy } from "../objects/conflicts.ts";
@@ -10,15 +6,16 @@ import { decodeSeen } from "../objects/context.ts";
 import { newActorId } from "../objects/dots.ts";
 import { objectHash } from "../objects/hash.ts";
 import { hasLongHistory, withoutHistory } from "../objects/history.ts";
-import type { NodeId } from "../objects/ids.ts";
+import type { EncodedObject, NodeId } from "../objects/ids.ts";
 import { merge } from "../objects/merge.ts";
 import { mint, type StoredObject, verifyValues } from "../objects/object.ts";
+import { isSimple } from "../objects/simple.ts";
 import { HashTree } from "../repair/hash_tree.ts";
 import type { CurrentRing } from "../ring_manager/protocol.ts";
 import { type Collection, isStale } from "./collection.ts";
 import { mayDrop } from "./ownership.ts";
 
-/** The decisions of the store that are pure functions. A test plants a bug by replacing one of them. */
+/** The pure functions that make the store's decisions. A test can replace one of them to plant a bug. */
 export const REPLICA_STORE_CORE = {
   mint,
   merge,
@@ -26,27 +23,22 @@ export const REPLICA_STORE_CORE = {
   decodeSeen,
   newActorId,
   objectHash,
-  newTree,
+  newTree: (isEmpty: boolean): HashTree => new HashTree(isEmpty),
   mayDrop,
   isStale,
   hasLongHistory: (object: StoredObject): boolean => hasLongHistory(object),
   withoutHistory,
+  isSimple: (record: EncodedObject): boolean => isSimple(record),
 };
 
-/** The type of {@link REPLICA_STORE_CORE}. */
 export type ReplicaStoreCore = typeof REPLICA_STORE_CORE;
-
-/** Creates the hash tree of a partition. `isEmpty`: the partition has no keys. */
-function newTree(isEmpty: boolean): HashTree {
-  return new HashTree(isEmpty);
-}
 
 /** The engine of a store, and how complete its data is. */
 export interface OpenedStore {
   readonly engine: Engine;
   /** Whether acknowledged writes may be missing, for example because a file was damaged. */
   readonly lossy: boolean;
-  /** Whether any acknowledged write may be missing, and not only the last ones before a crash. */
+  /** Whether even old acknowledged writes may be missing, and not only the last ones before a crash. */
   readonly isSerious: boolean;
   /** Partitions whose copies may be outdated (`outdated.ts`). */
   readonly suspects: readonly number[];
@@ -57,20 +49,20 @@ export interface ReplicaStoreOptions {
   open(): Promise<OpenedStore>;
   /** Saves the list of partitions whose copies may be outdated, for the next start. */
   readonly onSuspects: (partitions: readonly number[]) => Promise<void>;
-  /** The rounds of tombstone collection. They decide which objects are refused as old. */
+  /** The state of tombstone collection. It decides which objects are too old to be accepted. */
   readonly collection: Collection;
-  /** Called when all partitions are complete again. The next start is then not `lossy`. */
+  /** Called when all partitions are complete again. Deletes the saved note that acknowledged writes may be missing. */
   readonly onComplete: () => void;
-  /** Saves that acknowledged writes may be lost, so that the next start is `lossy`. Rejects if saving fails. */
+  /** Saves a note for the next start that acknowledged writes may be missing. Rejects if saving fails. */
   readonly onIncomplete: () => Promise<void>;
-  /** Whether the other members have confirmed that this node's directory is not an old copy. */
+  /** Whether the other members have confirmed that this node's data directory is not an old backup. */
   readonly isConfirmed: () => boolean;
   /** Returns the newest ring, and whether client writes must wait until a vote on the next ring is over. */
   readonly current: () => CurrentRing;
   readonly conflicts: ConflictPolicy;
-  /** The time by the common clock of the members; null while this node does not know it. */
+  /** The wall-clock time on which the members have agreed; null while this node does not know it. */
   readonly wallMs: () => number | null;
   readonly core: ReplicaStoreCore;
-  /** Returns why all client writes are refused; null if they are not. */
+  /** Returns why this node refuses all client writes now; null if it accepts them. */
   readonly refusing?: () => string | null;
 }

@@ -1,14 +1,11 @@
 /**
- * The partitions whose copies may be outdated, because the directory was restored from an old copy, or the store was
- * damaged.
+ * The partitions whose copies may be outdated, because the data directory was restored from an old backup, or the store
+ * was damaged.
  *
- * Such a copy may hold a value whose tombstone was collected since. If it were merged with the copies of other owners,
- * the value would come back. Stamps (`collection.ts`) do not prevent that, because a value gets its stamp when it is
- * read. So the store sends nothing from such a copy and merges nothing into it, until all other owners have reported
- * their state (`actors/repair/regression.ts`). Then the copy is fetched again, or accepted because no other copy is
- * better.
- *
- * @module
+ * Such a copy may hold a value whose tombstone was collected since. If this copy were merged with the copies of other
+ * owners, the value would come back. The stamps on messages (`collection.ts`) do not prevent that: they tell when a
+ * value was read, not when it was written. So the store sends nothing from such a copy and merges nothing into it,
+ * until `actors/repair/refiller.ts` decides whether to fetch the partition again or to accept the copy as it is.
  */
 
 export class OutdatedCopies {
@@ -26,14 +23,14 @@ export class OutdatedCopies {
     return [...this.#partitions];
   }
 
-  /** Adds partitions, with effect at once. Resolves to false if the list could not be saved for the next start. */
+  /** Marks the copies of partitions as possibly outdated. Resolves to false if this could not be saved on disk. */
   async add(partitions: readonly number[]): Promise<boolean> {
     if (partitions.length === 0) return true;
     for (const partition of partitions) this.#partitions.add(partition);
     return await this.#saveList();
   }
 
-  /** Called when the copy of a partition was replaced or accepted. */
+  /** Called when the copy of a partition was fetched again, or accepted as it is. */
   clear(partition: number): void {
     if (this.#partitions.delete(partition)) void this.#saveList();
   }

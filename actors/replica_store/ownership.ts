@@ -4,13 +4,11 @@
  * A request names the epoch of the ring that its sender used. If the owners of the partition have changed since that
  * epoch, the node refuses the request (`actors/ring_manager/moves.ts` explains why). If a node has missed a version of
  * the ring, it assumes that the owners of all partitions have changed.
- *
- * @module
  */
 
 import { incomingOf, receiversOf } from "../ring_manager/moves.ts";
 import { type Motion, ownersOf, type Ring } from "../ring_manager/ring.ts";
-import type { Placement } from "./placement.ts";
+import type { Placement } from "./protocol.ts";
 import type { NodeId } from "../objects/ids.ts";
 
 /** Whether a node may drop its copy of a partition: it is a member, but neither an old nor a new owner. */
@@ -21,20 +19,16 @@ export function mayDrop(ring: Ring, partition: number, node: NodeId): boolean {
 }
 
 export class Ownership {
-  ring: Ring;
-  /** Partitions that the node must copy before their new owners take over. It may already own them. */
+  /** Partitions that the node must copy from other nodes before their new owners can serve reads. */
   awaited: ReadonlySet<number> = new Set();
   /** Partitions that the node will own but does not own yet. */
   incoming: ReadonlySet<number> = new Set();
-  readonly #node: NodeId;
   #owned: readonly boolean[] = [];
   #since: number[] = [];
-  /** Maps each partition to the ids of its old and new owners, as one string. */
+  /** For each partition: the ids of its old and new owners, joined into one string. */
   #parts: readonly string[] = [];
 
-  constructor(node: NodeId, ring: Ring) {
-    this.#node = node;
-    this.ring = ring;
+  constructor(readonly node: NodeId, public ring: Ring) {
     this.takeRing(ring);
   }
 
@@ -47,7 +41,7 @@ export class Ownership {
     const all = Array.from({ length: ring.partitions }, (_, partition) => ownersOf(ring, partition));
     const ids = (members: readonly { readonly id: NodeId }[]) => members.map(({ id }) => id).sort().join();
     this.#parts = all.map(({ owners, others }) => `${ids(owners)} ${ids(others)}`);
-    this.#owned = this.#parts.map((text) => text.includes(this.#node));
+    this.#owned = this.#parts.map((text) => text.includes(this.node));
     const isKept = (partition: number) => isSame || isNext && before[partition] === this.#parts[partition];
     this.#since = this.#parts.map((_, partition) =>
       isKept(partition) ? this.#since[partition] ?? ring.epoch : ring.epoch
@@ -60,7 +54,7 @@ export class Ownership {
 
   #motionsOf(who: (ring: Ring, motion: Motion) => readonly NodeId[]): ReadonlySet<number> {
     const motions = this.ring.change?.motions ?? [];
-    const own = motions.filter((motion) => who(this.ring, motion).includes(this.#node));
+    const own = motions.filter((motion) => who(this.ring, motion).includes(this.node));
     return new Set(own.map(({ partition }) => partition));
   }
 

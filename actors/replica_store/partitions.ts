@@ -3,11 +3,9 @@
  *
  * A copy is **incomplete** if it may lack acknowledged writes (`incomplete.ts`). It accepts writes, and is refilled
  * from the other owners. A copy is **outdated** if it may hold values that were deleted since (`outdated.ts`). It
- * accepts no writes, and the store sends nothing from it, until it is replaced or accepted.
+ * accepts no writes, and the store sends nothing from it, until the refiller replaces it or accepts it as it is.
  *
  * Whenever the store may have lost versions that it created, it takes a new actor id (`object.ts`, "The gap rule").
- *
- * @module
  */
 
 import { EngineError } from "../../storage/engine.ts";
@@ -22,20 +20,24 @@ import type { ObjectStore } from "./object_store.ts";
 import type { OpenedStore, ReplicaStoreOptions } from "./options.ts";
 import { OutdatedCopies } from "./outdated.ts";
 import { Ownership } from "./ownership.ts";
-import type { Placement } from "./placement.ts";
-import type { Loss, Losses, MoveProgress, ReplicaStoreProtocol, StoreWeights } from "./protocol.ts";
+import type {
+  Loss,
+  Losses,
+  MoveProgress,
+  Placement,
+  ReplicaStoreProtocol,
+  StoreWeights,
+} from "./protocol.ts";
 import type { Standing, StoreLife } from "./removal_protocol.ts";
 
-/** The size of the random ids that change when data is lost. */
 const LOSS_ID_BYTES = 8;
-/** After this delay, a partition that could not be dropped is dropped again. */
 const DROP_AGAIN_MS = 10_000;
 
 export class Partitions {
   readonly ownership: Ownership;
   readonly incomplete: IncompletePartitions;
   readonly outdated: OutdatedCopies;
-  /** Whether client writes must wait for a change of the ring, because other nodes may already use the new ring. */
+  /** Whether client writes are refused until the members have agreed on the next ring. */
   isFenced: boolean;
   damaged = 0;
   readonly #dropping = new Set<number>();
@@ -71,24 +73,15 @@ export class Partitions {
     if (lossy) this.incomplete.loseAll();
   }
 
-  // --- what the copies can be used for -----------------------------------------------------------------------
-
-  /** Whether a partition refuses all objects now, because its copy or the objects that arrive may be outdated. */
+  /** Whether the store accepts no objects for a partition now, because deleted values might come back. */
   isBarred(partition: number): boolean {
     return this.outdated.has(partition) || !this.options.collection.mayTake || !this.options.isConfirmed();
   }
 
-  /** Whether objects with this stamp (`collection.ts`) may be merged into a partition. */
-  mayTake(partition: number, stamp: number): boolean {
-    const { collection, core } = this.options;
-    return !this.isBarred(partition) && !core.isStale(stamp, collection.sealed);
-  }
-
-  /** Whether an answer from this copy counts towards R, the number of replicas that a read needs. */
+  /** Whether an answer from this node's copy counts towards R, the number of replicas that a read needs. */
   isSure(partition: number): boolean {
-    const isInDoubt = this.objects.groups.isPoisoned || this.incomplete.has(partition) || this.isFenced ||
-      !this.options.isConfirmed();
-    return !isInDoubt;
+    return !this.objects.groups.isPoisoned && !this.incomplete.has(partition) && !this.isFenced &&
+      this.options.isConfirmed();
   }
 
   /** Whether another owner may compare its copy of a partition with the copy of this node. */
@@ -96,10 +89,7 @@ export class Partitions {
     return !this.ownership.isMisplaced(place) && !this.outdated.has(place.partition);
   }
 
-  /**
-   * Whether this copy can take part in a round of tombstone collection: it is complete and up to date, and the node
-   * owns the partition in exactly this ring.
-   */
+  /** Whether this node's copy of a partition is complete and up to date, so that its tombstones can be collected. */
   isSound({ partition, epoch }: Placement): boolean {
     const { ring } = this.ownership;
     const isAtRest = ring.epoch === epoch && ring.change === null && this.ownership.has(partition);
@@ -107,12 +97,10 @@ export class Partitions {
     return isAtRest && isWhole && !this.objects.groups.isPoisoned && !this.isFenced;
   }
 
-  /** The position of this node among the owners of a partition; -1 if it does not own it. */
+  /** The position of this node among the owners of a partition; -1 if this node is not an owner. */
   positionIn(partition: number): number {
     return preferenceList(this.ownership.ring, partition).findIndex(({ id }) => id === this.options.node);
   }
-
-  // --- reports -----------------------------------------------------------------------------------------------
 
   progress(): MoveProgress {
     const { ring, awaited } = this.ownership;
@@ -150,11 +138,7 @@ export class Partitions {
     return { ...this.incomplete.list(), outdated: this.outdated.list(), damaged };
   }
 
-  // --- changes of the ring -----------------------------------------------------------------------------------
-
-  /**
-   * Uses a new ring. Fetches the partitions that this node gains, and drops the partitions that no longer belong to it.
-   */
+  /** Fetches the partitions that this node gains in a new ring, and drops those that no longer belong to it. */
   takeRing(ring: Ring): void {
     const before = this.ownership.ring;
     if (ring.epoch < before.epoch && ring.clusterId === before.clusterId) return;
@@ -162,7 +146,7 @@ export class Partitions {
     const { awaited, incoming } = this.ownership;
     this.incomplete.takeRing(ring, awaited, incoming);
     // Normally a node has copied a partition before it becomes an owner. But if this node has missed a version of the
-    // ring, its directory may be an old copy from before that time. Then it must fetch the partition again.
+    // ring, its data directory may be an old backup without this copy. So it must fetch the partition again.
     const isUnseen = ring.clusterId === before.clusterId && ring.epoch > before.epoch + 1;
     const unfetched = new Set(gained.filter((partition) => isUnseen || incoming.has(partition)));
     this.incomplete.lack([...unfetched].filter((partition) => !incoming.has(partition)));
@@ -170,8 +154,7 @@ export class Partitions {
     for (const partition of this.outdated.list()) {
       if (!this.ownership.has(partition)) this.outdated.clear(partition);
     }
-    // The engine may still hold records of the partitions that must be fetched. These records are from an earlier time
-    // when this node owned the partitions, so they may be outdated.
+    // The engine may still hold outdated records from an earlier time when this node owned these partitions.
     const left = this.objects.engine.partitions().filter((partition) => unfetched.has(partition));
     void this.outdated.add(left);
     const self = this.context.ref<ReplicaStoreProtocol>("replica_store");
@@ -180,9 +163,8 @@ export class Partitions {
   }
 
   /**
-   * Drops the partitions that no longer belong to this node. Their new owners have complete copies, and all old owners
-   * have heard of the change (`moves.ts`). But the dropped data may contain versions that this store created and no
-   * other node has, so the store takes a new actor id.
+   * Drops the partitions that no longer belong to this node. Their new owners have all acknowledged writes
+   * (`moves.ts`). But the store may lose versions that it created and no other node has, so it takes a new actor id.
    */
   dropOthers(): void {
     const { engine, dots, log } = this.objects;
@@ -197,7 +179,7 @@ export class Partitions {
     log.info("dropping partitions that this node no longer owns", { partitions: others.length });
   }
 
-  /** Drops one partition. Resolves to false if the partition could not be dropped. */
+  /** Resolves to false if the partition could not be dropped. */
   async #drop(partition: number): Promise<boolean> {
     const { engine, log } = this.objects;
     this.#dropping.add(partition);
@@ -216,9 +198,7 @@ export class Partitions {
     }
   }
 
-  // --- lost data ---------------------------------------------------------------------------------------------
-
-  /** Marks all copies as incomplete and outdated, because the whole store may be an old copy. */
+  /** Marks all partitions as incomplete and outdated, because the data directory may be an old backup. */
   loseAll(): void {
     this.objects.dots.renew();
     this.#onLoss();
@@ -235,8 +215,7 @@ export class Partitions {
     const wasComplete = !this.incomplete.has(partition);
     const isSaved = this.incomplete.lose(partition);
     if (wasComplete) {
-      // The hash tree still contains the hash of the damaged record, so other owners would not notice that the record
-      // is missing. Build the tree again.
+      // The hash tree still contains the hash of the damaged record, so other owners would not notice the loss.
       this.index.trees.resurvey(partition);
       this.#refill();
     }
@@ -264,9 +243,8 @@ export class Partitions {
   }
 
   /**
-   * Called before the engine rewrites damaged files. Records of these partitions will be lost, and older records may
-   * reappear, so the copies count as incomplete and outdated from now on. Resolves to false if this cannot be saved.
-   * The engine then rewrites nothing.
+   * Called before the engine rewrites damaged files. Records of these partitions will be lost, and older ones may
+   * reappear, so the copies become incomplete and outdated. If it resolves to false, the engine must rewrite nothing.
    */
   async #loseSome(partitions: readonly number[]): Promise<boolean> {
     const { ring } = this.ownership;
@@ -312,7 +290,7 @@ export class Partitions {
     });
   }
 
-  /** Called when acknowledged writes may be missing. The new id ends the current round of tombstone collection. */
+  /** Gives the store a new id, because it may lack acknowledged writes. This ends the round of tombstone collection. */
   #onLoss(): void {
     this.#life = this.#newId();
     this.#isSerious = true;

@@ -9,7 +9,7 @@ const RECORD = objectOf("v");
 const HELD = [1, 2, 3].map((partition) => ({ partition, key: KEY, record: RECORD }));
 const NOT_DROPPED = "a partition could not be dropped yet";
 
-Deno.test("partitions: when the store drops partitions that it no longer owns, it takes one new actor id", async () => {
+Deno.test("partitions: when the store drops several partitions, it takes only one new actor id for version vectors", async () => {
   let isMoved = false;
   const mayDrop = (_ring: unknown, partition: number) => isMoved && partition !== 3;
   const { store, stop } = await storeStage({ held: HELD, core: { mayDrop } });

@@ -1,12 +1,9 @@
 /**
  * The messages of the replica store.
  *
- * Reads and writes of keys are messages without a reply. The coordinator keeps a table of its requests, and the store
- * sends the answer as a separate message ({@link module:actors/coordinator/protocol}). `from` and `replica` are node
- * ids. The receiver takes them from the connection and not from the message, so that no node can pretend to be another
- * one.
- *
- * @module
+ * Reads and writes of keys have no reply. The store sends its answer to the coordinator as a separate message
+ * (`actors/coordinator/protocol.ts`). The receiver takes the node ids `from` and `replica` from the connection and not
+ * from the message, so that no node can pretend to be another one.
  */
 
 import type { Seen } from "../objects/context.ts";
@@ -17,8 +14,24 @@ import type { Ring } from "../ring_manager/ring.ts";
 import type { ActorId, EncodedObject, NodeId, RequestId } from "../objects/ids.ts";
 import type { Traced } from "../runtime/tracing.ts";
 import type { RemovalProtocol } from "./removal_protocol.ts";
-import type { Placement, Stamped } from "./placement.ts";
 import type { TreeProtocol, TreeStatus } from "./tree_protocol.ts";
+
+/** The partition that a request is for, and the epoch of the ring in which the sender found its owners. */
+export interface Placement {
+  readonly partition: number;
+  readonly epoch: number;
+}
+
+/** A message with objects. `stamp`: the number of the tombstone collection round when they were read or created. */
+export interface Stamped {
+  readonly stamp: number;
+}
+
+/** A key of a partition, and its object. */
+export interface PartitionEntry {
+  readonly key: Uint8Array;
+  readonly object: EncodedObject;
+}
 
 /** A request from a coordinator to a replica of a key. */
 export interface ReplicaRequest extends Placement, Traced {
@@ -28,7 +41,6 @@ export interface ReplicaRequest extends Placement, Traced {
   readonly from: NodeId;
 }
 
-/** A read of one key. */
 export interface ReplicaRead extends ReplicaRequest {
   /** When the coordinator stops waiting, on the local monotonic clock. After that time the replica does not answer. */
   readonly deadline: number;
@@ -36,27 +48,23 @@ export interface ReplicaRead extends ReplicaRequest {
   readonly withoutValues?: boolean;
 }
 
-/** A write of one key. It is useful however late it arrives. If `ticket` is 0, the replica sends no answer. */
+/** An object that the replica must merge into its stored object. If `ticket` is 0, the replica sends no answer. */
 export interface ReplicaWrite extends ReplicaRequest, Stamped {
-  /** The object to merge into the replica's copy. */
   readonly object: EncodedObject;
 }
 
-/** A replica's answer to a read. Without a stamp, it is older than the first round of tombstone collection. */
+/** A replica's answer to a read. */
 export type ReadAnswer =
   /** The replica's copy of the partition is complete. `object` is null if the copy does not have the key. */
   | ({ readonly ok: true; readonly object: EncodedObject | null } & Partial<Stamped>)
-  /**
-   * `not-whole`: the replica's copy of the partition may lack acknowledged writes, so its answer does not count towards
-   * R. `object` is null if the copy does not have the key.
-   */
+  /** `not-whole`: the copy may lack acknowledged writes, so the answer does not count towards R. */
   | (
     & { readonly ok: false; readonly code: "not-whole"; readonly object: EncodedObject | null }
     & Partial<Stamped>
   )
   /**
-   * `unreadable`: the record is damaged, or the disk cannot read it now. `wrong-epoch`: the replica and the sender
-   * disagree about the owners of the partition. `epoch` is then the epoch of the replica's ring.
+   * `unreadable`: the record is damaged, or the disk cannot read it now. `wrong-epoch`: the partition has other owners
+   * in the replica's ring, which has this `epoch`.
    */
   | {
     readonly ok: false;
@@ -73,10 +81,9 @@ export type WriteAnswer =
   | { readonly ok: false; readonly code: WriteRefusal; readonly definite: boolean; readonly epoch?: number };
 
 /**
- * Why a replica refused a write. `future-dot`: the object contains a dot of this store's own actor id that the store
- * never issued. `unavailable`: the store accepts no writes now. `hints-full`: the hint store has no room.
- * `collected`: the object may be older than a tombstone that was collected, so the sender must read the key again
- * before it sends the write again.
+ * Why a replica refused a write. `future-dot`: the object contains a version with this store's own actor id that the
+ * store never created. `hints-full`: the hint store has no room. `collected`: the object may be older than a collected
+ * tombstone, so the sender must read the key again before it repeats the write.
  */
 export type WriteRefusal =
   | "wrong-epoch"
@@ -98,35 +105,31 @@ export interface Mint extends Placement, Traced {
   readonly crc32c: number;
   /** The context that the client sent, not checked yet; null if there is none. */
   readonly context: Uint8Array | null;
-  /** The value expires after this many milliseconds. If absent, `expiresMs` decides. */
+  /** See `PutRequest.ttlMs`. */
   readonly ttlMs?: number;
-  /**
-   * When the value expires: milliseconds since the Unix epoch, by the common clock of the members. Ignored if `ttlMs`
-   * is present. If both are absent, the value never expires.
-   */
+  /** See `PutRequest.expiresMs`. */
   readonly expiresMs?: number;
+  /** If this is the only replica: whether the write also replaces values that the client has not read. */
+  readonly replace?: boolean;
   /** See `PutRequest.contentType`. */
   readonly contentType?: string;
   /** See `PutRequest.ageMs`. */
   readonly ageMs?: number;
   /** See `PutRequest.adds`. */
   readonly adds?: boolean;
-  /** The id of the client write. All retries of the write have the same id. */
+  /** All retries of the client's write have the same id. */
   readonly requestId: RequestId;
   readonly ticket: number;
   /** After this time the store creates no version: the coordinator may have asked another node to do it. */
   readonly deadline: number;
   /**
    * Whether the coordinator has already fetched the key from the other replicas. If so, the version is created even if
-   * this replica still lacks writes that the context covers.
+   * this replica still lacks writes that the context includes.
    */
   readonly caughtUp: boolean;
 }
 
-/**
- * The answer to {@link Mint}. If it is `ok`, `object` is the merged object to send to the other replicas, and `seen`
- * is what the client has now seen of the key.
- */
+/** `object`: the new object, for the other replicas. `seen`: the versions of the key that the client knows now. */
 export type MintAnswer =
   | ({ readonly ok: true; readonly object: EncodedObject; readonly seen: Seen } & Stamped)
   | {
@@ -147,28 +150,27 @@ export type MintAnswer =
     readonly epoch?: number;
   };
 
-/** The progress of this node with the partitions that it must copy for a change of the ring. */
+/** Which partitions this node has copied from other nodes because the ring changes. */
 export interface MoveProgress extends Omit<MoveReport, "ready"> {
-  /** The partitions that this node had to copy for the change, and has copied completely and durably. */
+  /** The partitions that this node has finished copying. These copies are complete and durable. */
   readonly ready: readonly number[];
 }
 
-/** How much data this node holds. Entries with the same index belong to the same partition. */
+/** How many keys and about how many bytes this node holds of each partition in `partitions`. */
 export interface StoreWeights {
   readonly partitions: readonly number[];
   readonly keys: readonly number[];
-  /** The approximate number of bytes in each of the `partitions`. */
   readonly bytes: readonly number[];
 }
 
 /** The most keys in one message between replica stores. */
 export const PAGE_ENTRIES = 1000;
 
-/** The partitions whose copies must be repaired with the help of other owners. */
+/** The partitions whose copies must be repaired with data from other owners. */
 export interface Losses {
-  /** The ring that names the other owners of these partitions. */
+  /** The ring that names the other owners of the partitions below. */
   readonly ring: Ring;
-  /** The partitions that must be fetched, because the copies are incomplete. */
+  /** The partitions that must be fetched from other owners. */
   readonly losses: readonly Loss[];
   /** The partitions whose copies may be outdated: see `outdated.ts`. */
   readonly outdated: readonly number[];
@@ -176,81 +178,74 @@ export interface Losses {
   readonly damaged: readonly number[];
 }
 
-/** A partition that may lack acknowledged writes, or has to be copied for a change of the ring. */
+/** A partition to fetch from other owners, because data may be missing or the ring changes. */
 export interface Loss {
   readonly partition: number;
   /** The id of the latest loss of data: see `incomplete.ts`. */
   readonly lossId: string;
-  /** The epoch since which the partition has its current owners. */
+  /** The epoch (version of the ring) in which the partition got its current owners. */
   readonly since: number;
 }
 
-/** Messages of the replica store. "Local only" means that only actors of the same node may send a message. */
+/** The messages of the replica store. */
 export type ReplicaStoreProtocol = TreeProtocol & RemovalProtocol & {
-  /** Read one key. The answer comes as the message `coordinator.replicaRead`. */
+  /** Read one key. Answered with `coordinator.replicaRead`. */
   read: [ReplicaRead, void];
-  /** Merge an object into a key. When the result is durable, the store sends the answer `coordinator.replicaWrote`. */
+  /** Merge an object into the stored object. Answered with `coordinator.stored` when the result is durable. */
   write: [ReplicaWrite, void];
-  /**
-   * Create a version from a client write. The store sends `coordinator.minted` at once, and
-   * `coordinator.replicaWrote` when the version is durable. Local only.
-   */
+  /** Create a version. Answered with `coordinator.minted`, then with `stored` when durable. Sent only by this node. */
   mint: [Mint, void];
-  /** Use this new ring. Local only. */
+  /** Use this ring from now on. Sent only by this node. */
   ring: [{ ring: Ring }, void];
   /** Return what this replica holds under a key, for the command `explain`. Any member may ask. */
   inspect: [{ key: Uint8Array; partition: number }, ReadAnswer];
-  /** Report what this node has copied for a change of the ring. */
+  /** Report which partitions this node has copied because the ring changes. */
   progress: [Record<never, never>, MoveProgress];
-  /** Report how many keys and bytes this node holds of each partition. The bytes are estimated without reading them. */
   weigh: [Record<never, never>, StoreWeights];
-  /** Mark all partitions as incomplete, because the whole store may be an old copy. Local only. */
+  /** Mark all partitions as incomplete, because the data directory may be an old backup. Sent only by this node. */
   loseAll: [Record<never, never>, void];
-  /** List the partitions whose copies must be repaired. Local only. */
+  /** List the partitions whose copies must be repaired. Sent only by this node. */
   listIncomplete: [Record<never, never>, Losses];
   /** Drop the partitions that no longer belong to this node. Sent by the store's own timer. */
   tidy: [Record<never, never>, void];
-  /** The missing data was fetched from all other owners. Ignored if more was lost since this loss. Local only. */
+  /** Mark a refilled partition as complete. Ignored if it lost data during the refill. Sent only by this node. */
   refilled: [Loss, void];
   /**
-   * Refuse client writes if `raised` is true, and accept them again if it is false. If the store holds keys and
-   * `ifEmpty` is true, change nothing. A node must be empty when it joins a cluster, until the members have agreed on
-   * the new ring. Local only.
+   * Refuse client writes if `raised` is true, else accept them again. With `ifEmpty`, a store that holds data ignores
+   * this message. Returns whether the store holds data. Sent only by this node.
    */
   fence: [{ raised: boolean; ifEmpty: boolean }, { holdsData: boolean }];
   /**
-   * Copy the store to a directory: see `Engine.copyTo`. The answer comes at once. `copied` resolves when the copy is
-   * finished, to the state of the engine when the copy began. Local only.
+   * Copy the store to a directory (`Engine.copyTo`). `copied` resolves when the copy is finished. Its result describes
+   * the engine at the start of the copy. Sent only by this node.
    */
   copyStore: [
     { directory: string; onProgress: (fraction: number) => void },
     { copied: Promise<EngineStats> },
   ];
-  /** Read one page of a partition and return its expired keys. Null if no partition has expired keys. Local only. */
+  /** Read one page of a partition and return its expired keys; null if no partition has any. Sent only by this node. */
   expired: [{ nowMs: number }, ExpiryStep | null];
   describe: [Record<never, never>, ReplicaStoreStatus];
 };
 
-/** The replica store's part of `status`. */
-export interface ReplicaStoreStatus {
-  /** The figures of the engine. */
+/** The replica store's part of the node's status report. */
+export type ReplicaStoreStatus = {
   readonly engine: EngineStats;
-  /** The actor id under which the store creates versions now. */
+  /** This store's present id in version vectors. */
   readonly actorId: ActorId;
-  /** How many partitions are incomplete, not counting those in `awaited`. */
+  /** How many partitions may lack acknowledged writes. Partitions copied only because the ring changes do not count. */
   readonly notWhole: number;
-  /** How many partitions this node still has to copy for a change of the ring. */
+  /** How many partitions this node still has to copy from other nodes because the ring changes. */
   readonly awaited: number;
   /** How many damaged places were found: when the store was opened, and in records that were read since then. */
   readonly damage: number;
   /** How often the store found something that should never happen, such as a value that does not match its CRC-32C. */
   readonly alarms: number;
-  /** With the policy `last-write-wins`: how many values were replaced by clients that had not seen them. */
+  /** With the policy `last-write-wins`: how many values were replaced by clients that had not read them. */
   readonly overwritten: number;
-  /** The state of the hash trees. */
   readonly trees: TreeStatus;
-  /** How many copies may be outdated. They are neither read nor written until they are fetched again or accepted. */
+  /** How many copies of partitions may be outdated. They are not used until they are replaced or found to be valid. */
   readonly suspects: number;
   /** How many keys are known to hold only tombstones, and how many such keys were removed since the start. */
   readonly tombstones: { readonly known: number; readonly collected: number };
-}
+};

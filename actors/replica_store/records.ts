@@ -1,8 +1,6 @@
 /**
- * Reads the records of an engine, and checks them before they are used. No function here throws. A damaged record
- * raises an alarm, and a disk that cannot be read is logged. In both cases the caller gets a normal result.
- *
- * @module
+ * Reads the records of an engine, and checks them before they are used. No function here throws: errors are logged, and
+ * damaged records are also counted.
  */
 
 import { type Engine, isDamage } from "../../storage/engine.ts";
@@ -15,56 +13,39 @@ import type { EncodedObject } from "../objects/ids.ts";
 export type RecordTrouble = "unreadable" | "unavailable";
 
 /**
- * Returned instead of a record whose checksum is wrong. An empty array is not a valid object, so the caller treats it
- * like any record that it cannot decode: it ignores the record, and an object of another replica replaces it.
+ * Returned instead of a record whose checksum is wrong. The coordinator cannot decode it, and so replaces the record by
+ * the object of another replica.
  */
 const DAMAGED: EncodedObject = new Uint8Array(0);
 
-/** Reads and checks the records of one engine. */
 export class Records {
-  /** How many alarms were raised since the start. */
+  /** How many unexpected events, such as a damaged record, were logged since the start. */
   alarms = 0;
   /** Whether the store is closed. A closed store reads no records. */
   isClosed = false;
-  readonly engine: Engine;
-  readonly log: Log;
-  readonly #verifyValues: (object: StoredObject) => boolean;
 
-  constructor(engine: Engine, log: Log, verifyValues: (object: StoredObject) => boolean) {
-    this.engine = engine;
-    this.log = log;
-    this.#verifyValues = verifyValues;
-  }
+  constructor(
+    readonly engine: Engine,
+    readonly log: Log,
+    readonly verifyValues: (object: StoredObject) => boolean,
+  ) {}
 
-  /**
-   * Reads the record of a key. If the engine answers at once, `then` is called at once, too, and no other message is
-   * handled in between.
-   */
-  read<T>(
-    partition: number,
-    key: Uint8Array,
-    then: (record: EncodedObject | null) => T | Promise<T>,
-    otherwise: (trouble: RecordTrouble) => T,
-  ): T | Promise<T> {
-    if (this.isClosed) return otherwise("unavailable");
-    let record;
+  /** Returns the record of a key, null if there is none, or why it cannot be read. */
+  read(partition: number, key: Uint8Array): EncodedObject | null | RecordTrouble {
+    if (this.isClosed) return "unavailable";
     try {
-      record = this.engine.get(partition, key);
+      return this.engine.get(partition, key);
     } catch (error) {
-      return this.#failed(error, then, otherwise);
+      this.unreadable("a record could not be read", error);
+      return isDamage(error) ? DAMAGED : "unreadable";
     }
-    if (!(record instanceof Promise)) return then(record);
-    return record.then(then, (error) => this.#failed(error, then, otherwise));
   }
 
-  /**
-   * Decodes a record. If the record is damaged, raises an alarm and returns null, because a damaged object must never
-   * be merged.
-   */
+  /** Decodes a record. If it is damaged, logs this and returns null: a damaged object must never be merged. */
   decode(record: EncodedObject): StoredObject | null {
     try {
       const object = decodeObject(record);
-      if (this.#verifyValues(object)) return object;
+      if (this.verifyValues(object)) return object;
       this.alarm("a value does not match its CRC-32C");
     } catch (error) {
       this.alarm("a record could not be decoded", { error: String(error) });
@@ -78,23 +59,10 @@ export class Records {
     this.log.error(message, fields);
   }
 
-  /**
-   * Logs that the engine could not read data. Only damage counts as an alarm, because other disk errors may be
-   * temporary.
-   */
+  /** Logs that the engine could not read data. Counts only damaged data, because other disk errors may be temporary. */
   unreadable(message: string, error: unknown): void {
     const fields = { error: String(error) };
     if (isDamage(error)) this.alarm(message, fields);
     else this.log.warn(message, fields);
-  }
-
-  #failed<T>(
-    error: unknown,
-    then: (record: EncodedObject | null) => T | Promise<T>,
-    otherwise: (trouble: RecordTrouble) => T,
-  ): T | Promise<T> {
-    if (this.isClosed) return otherwise("unavailable");
-    this.unreadable("a record could not be read", error);
-    return isDamage(error) ? then(DAMAGED) : otherwise("unreadable");
   }
 }

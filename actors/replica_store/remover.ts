@@ -1,9 +1,7 @@
 /**
- * Removes tombstones and old metadata (`objects/history.ts`) from a replica store. First the store lists the keys from
- * which something can be removed. Then it reports the hashes of their durable objects. When all owners have agreed on
- * the hashes, it removes the tombstones and the metadata. `actors/repair/collector.ts` decides when each step happens.
- *
- * @module
+ * Removes tombstones and old metadata (`objects/history.ts`) from a replica store, in three steps: list the keys from
+ * which something can be removed, report the hashes of their durable objects, and remove the data if all owners have
+ * the same hashes. `actors/repair/collector.ts` decides when each step happens.
  */
 
 import { encodeObject } from "../objects/codec.ts";
@@ -15,8 +13,7 @@ import { equalBytes } from "../runtime/bytes.ts";
 import type { KeyIndex } from "./key_index.ts";
 import type { ReplicaStoreCore } from "./options.ts";
 import type { Partitions } from "./partitions.ts";
-import type { Placement } from "./placement.ts";
-import { PAGE_ENTRIES } from "./protocol.ts";
+import { PAGE_ENTRIES, type Placement } from "./protocol.ts";
 import { type Hashes, NO_HASHES, type RemovableKeys, type Removal } from "./removal_protocol.ts";
 import type { Records } from "./records.ts";
 import type { Trees } from "./trees.ts";
@@ -24,15 +21,13 @@ import type { Trees } from "./trees.ts";
 export interface RemoverParts {
   readonly core: Pick<ReplicaStoreCore, "objectHash" | "hasLongHistory" | "withoutHistory">;
   readonly objects: Records;
-  /** Knows the keys from which something can be removed. It is updated after every removal. */
   readonly index: Pick<KeyIndex, "tombstones" | "histories"> & {
     readonly trees: Pick<Trees, "onCommit" | "doubt">;
   };
-  /** Knows which copies can take part in a round of tombstone collection. */
   readonly partitions: Pick<Partitions, "positionIn" | "isSound" | "onDamaged">;
 }
 
-/** A record from which something can be removed. If the record is damaged, `object` and `hash` are null. */
+/** A record with tombstones or old metadata that can be removed. If it is damaged, `object` and `hash` are null. */
 interface Found {
   readonly record: EncodedObject;
   readonly object: StoredObject | null;
@@ -42,7 +37,7 @@ interface Found {
 export class Remover {
   constructor(readonly parts: RemoverParts) {}
 
-  /** Lists keys from which something can be removed, in the partitions whose first owner is this node. */
+  /** Lists keys with removable tombstones or old metadata, in the partitions whose first owner is this node. */
   list(most: number): RemovableKeys {
     const { index: { tombstones, histories }, partitions: copies } = this.parts;
     let left = most;
@@ -55,13 +50,13 @@ export class Remover {
     });
   }
 
-  /** Makes the objects under these keys durable, and returns their hashes; null if nothing can be removed. */
+  /** Makes the objects under these keys durable, and returns their hashes: null for objects with nothing to remove. */
   async hashes(placement: Placement, keys: readonly Uint8Array[]): Promise<Hashes> {
     const { objects, partitions } = this.parts;
     if (!partitions.isSound(placement) || objects.isClosed) return NO_HASHES;
     const hashes: (Uint8Array | null)[] = [];
     for (const key of keys) {
-      const found = await this.#find(placement.partition, key);
+      const found = this.#find(placement.partition, key);
       if (found?.object === null) await partitions.onDamaged(placement.partition);
       hashes.push(found?.hash ?? null);
     }
@@ -73,15 +68,13 @@ export class Remover {
     return partitions.isSound(placement) ? { ok: true, hashes } : NO_HASHES;
   }
 
-  /**
-   * Removes what can be removed from the objects that still have the agreed hash. Returns the number of changed keys.
-   */
+  /** Removes tombstones and old metadata from objects that still have the given hashes. Returns how many changed. */
   async remove({ partition, epoch, keys }: Removal): Promise<{ removed: number }> {
     const { core, objects, index: { trees, tombstones, histories }, partitions } = this.parts;
     if (!partitions.isSound({ partition, epoch })) return { removed: 0 };
     const gone: { key: Uint8Array; found: Found; left: StoredObject | null }[] = [];
     for (const { key, hash } of keys) {
-      const found = await this.#find(partition, key);
+      const found = this.#find(partition, key);
       if (found === null || found.hash !== null && !equalBytes(found.hash, hash)) continue;
       gone.push({ key, found, left: found.object && core.withoutHistory(found.object) });
     }
@@ -91,7 +84,7 @@ export class Remover {
     if (gone.length === 0 || isDamaged && !await partitions.onDamaged(partition)) return { removed: 0 };
     const changes = gone.map(({ key, left }) => ({ partition, key, record: left && encodeObject(left) }));
     try {
-      // If a crash undoes the removal, repair copies the old data to all owners, and a later round collects it again.
+      // Do not wait until the removal is durable. If a crash undoes it, a later round of collection repeats it.
       objects.engine.write(changes).catch((error) =>
         objects.log.warn("collected tombstones may be back after a restart", { error: String(error) })
       );
@@ -108,19 +101,13 @@ export class Remover {
     return { removed: gone.length };
   }
 
-  #find(partition: number, key: Uint8Array): Found | null | Promise<Found | null> {
+  #find(partition: number, key: Uint8Array): Found | null {
     const { objects, core } = this.parts;
-    return objects.read<Found | null>(
-      partition,
-      key,
-      (record) => {
-        if (record === null) return null;
-        const object = objects.decode(record);
-        if (object === null) return { record, object, hash: null };
-        if (!isDeleted(object) && !core.hasLongHistory(object)) return null;
-        return { record, object, hash: encodeHash(core.objectHash(key, record)) };
-      },
-      () => null,
-    );
+    const record = objects.read(partition, key);
+    if (record === null || typeof record === "string") return null;
+    const object = objects.decode(record);
+    if (object === null) return { record, object, hash: null };
+    if (!isDeleted(object) && !core.hasLongHistory(object)) return null;
+    return { record, object, hash: encodeHash(core.objectHash(key, record)) };
   }
 }

@@ -1,18 +1,15 @@
 /**
- * The replica store holds this node's copies of all partitions that the node owns. It is one actor that uses one
- * engine.
+ * The replica store holds this node's copies of partitions, in one engine. It creates versions from client writes
+ * (`mint`), merges objects that coordinators send (`write`), and answers reads.
  *
- * It creates versions from client writes (`mint`), merges objects that other coordinators send (`write`), and answers
- * reads. `object.ts` defines what a version is. Other modules do parts of the work: `version_creator.ts` creates
- * versions, `object_store.ts` reads and writes the engine, and `partitions.ts` knows which copies are complete and up
- * to date. `key_index.ts` has an index of the keys, for example of the keys that hold only tombstones.
- *
- * @module
+ * Other modules do parts of the work: `version_creator.ts` creates versions, `object_store.ts` reads and writes the
+ * engine, `partitions.ts` knows which copies are complete and up to date, and `key_index.ts` has an index of the keys.
  */
 
-import { encodeObject } from "../objects/codec.ts";
+import { decodeObject, encodeObject } from "../objects/codec.ts";
 import type { EncodedObject } from "../objects/ids.ts";
 import { type StoredObject, withoutValues } from "../objects/object.ts";
+import { counterIn, replaces } from "../objects/simple.ts";
 import type { RingManagerProtocol } from "../ring_manager/protocol.ts";
 import { equalBytes } from "../runtime/bytes.ts";
 import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
@@ -36,7 +33,6 @@ import { Remover } from "./remover.ts";
 import { NO_DIGESTS, NO_KEYS, NO_OBJECTS, NO_PIECES, type TreeProtocol } from "./tree_protocol.ts";
 import { type KeyStorage, VersionCreator } from "./version_creator.ts";
 
-/** Describes the actor `replica_store` for the supervisor. */
 export function replicaStore(options: ReplicaStoreOptions): ActorSpec<ReplicaStoreProtocol> {
   return {
     name: "replica_store",
@@ -55,8 +51,6 @@ export function replicaStore(options: ReplicaStoreOptions): ActorSpec<ReplicaSto
 const SHORT_BYTES = 1_024;
 
 class ReplicaStore {
-  readonly #options: ReplicaStoreOptions;
-  readonly #context: ActorContext<ReplicaStoreProtocol>;
   readonly #objects: ObjectStore;
   readonly #index: KeyIndex;
   readonly #partitions: Partitions;
@@ -65,19 +59,14 @@ class ReplicaStore {
   readonly #creator: VersionCreator;
 
   constructor(
-    options: ReplicaStoreOptions,
-    context: ActorContext<ReplicaStoreProtocol>,
+    readonly options: ReplicaStoreOptions,
+    readonly context: ActorContext<ReplicaStoreProtocol>,
     opened: OpenedStore,
   ) {
     const { node, core } = options;
-    const objects = new ObjectStore(node, opened.engine, context, core);
-    const index = new KeyIndex(core, objects, context);
-    const partitions = new Partitions(options, context, objects, index, opened);
-    this.#options = options;
-    this.#context = context;
-    this.#objects = objects;
-    this.#index = index;
-    this.#partitions = partitions;
+    const objects = this.#objects = new ObjectStore(node, opened.engine, context, core);
+    const index = this.#index = new KeyIndex(core, objects, context);
+    const partitions = this.#partitions = new Partitions(options, context, objects, index, opened);
     this.#merger = new Merger(objects, (...merged) => this.#merge(...merged));
     this.#remover = new Remover({ core, objects, index, partitions });
     this.#creator = new VersionCreator({
@@ -104,7 +93,7 @@ class ReplicaStore {
   }
 
   handlers(): Handlers<ReplicaStoreProtocol> {
-    const { tracer } = this.#context;
+    const { tracer } = this.context;
     const partitions = this.#partitions;
     const { engine } = this.#objects;
     return {
@@ -141,6 +130,7 @@ class ReplicaStore {
   #treeHandlers(): Handlers<TreeProtocol> {
     const { trees } = this.#index;
     const { groups } = this.#objects;
+    const { collection, core } = this.options;
     const partitions = this.#partitions;
     return {
       treeRoots: ({ epoch, partitions: asked }) => {
@@ -154,10 +144,13 @@ class ReplicaStore {
         partitions.mayCompare(body) ? trees.digests(body.partition, body.cuts) : NO_DIGESTS,
       treeKeys: (body) => partitions.mayCompare(body) ? trees.keys(body) : NO_KEYS,
       treeObjects: (body) =>
-        partitions.mayCompare(body) ? trees.objects(body.partition, body.keys, this.#stamp) : NO_OBJECTS,
+        partitions.mayCompare(body)
+          ? trees.objects(body.partition, body.keys, collection.announced)
+          : NO_OBJECTS,
       treeMerge: (body) => {
         const mayMerge = () =>
-          !groups.isPoisoned && partitions.mayCompare(body) && partitions.mayTake(body.partition, body.stamp);
+          !groups.isPoisoned && partitions.mayCompare(body) && !partitions.isBarred(body.partition) &&
+          !core.isStale(body.stamp, collection.sealed);
         return mayMerge() ? this.#merger.merge(body.partition, body.entries, mayMerge) : "refused";
       },
       survey: () => this.#index.survey(),
@@ -205,8 +198,7 @@ class ReplicaStore {
     const objects = this.#objects;
     const partitions = this.#partitions;
     if (objects.isClosed) return null;
-    // Leave out partitions that accept no writes. Deletes of their expired keys would be refused and sent again and
-    // again (seed 1801300491).
+    // Skip partitions that accept no writes: they would refuse to delete the expired keys (simulator seed 1801300491).
     const positionIn = (partition: number) =>
       partitions.isBarred(partition) ? -1 : partitions.positionIn(partition);
     try {
@@ -217,48 +209,31 @@ class ReplicaStore {
     }
   }
 
-  /**
-   * The stamp (`collection.ts`) for objects that are read or created now. Get the stamp before you read the record: a
-   * stamp may be too low, but never too high.
-   */
-  get #stamp(): number {
-    return this.#options.collection.announced;
-  }
-
-  /**
-   * Returns a refusal if this node does not own the partition, or if the sender's ring names other owners; otherwise
-   * null. A sender with an older ring than this node gets the newer ring.
-   */
+  /** Returns a refusal if the partition has other owners now. If the sender's ring is older, sends it the new ring. */
   #misplaced(request: ReplicaRequest): { code: "wrong-epoch"; epoch: number } | null {
     const { ownership } = this.#partitions;
     if (!ownership.isMisplaced(request)) return null;
     const { epoch } = ownership.ring;
     if (request.epoch < epoch) {
-      this.#context.ref<RingManagerProtocol>("ring_manager").tell("teach", { node: request.from });
+      this.context.ref<RingManagerProtocol>("ring_manager").tell("teach", { node: request.from });
     }
     return { code: "wrong-epoch", epoch };
   }
 
-  // --- reading ---------------------------------------------------------------------------------------------
-
   /**
-   * Answers with the stored record, without checking it. The coordinator checks all answers before it merges them. So
-   * it also finds damage that happens on the way between the nodes. If the record of a replica is damaged, the
-   * coordinator sends the merged object to that replica.
+   * Answers with the stored record, without checking it. The coordinator checks all answers, so that it also finds
+   * damage that happened on the network, and then repairs the replica.
    */
-  #onRead(read: ReplicaRead): void | Promise<void> {
-    if (this.#context.environment.clock.now() >= read.deadline) return;
+  #onRead(read: ReplicaRead): void {
+    if (this.context.environment.clock.now() >= read.deadline) return;
     const { partition, key } = read;
     const misplaced = this.#misplaced(read);
     if (misplaced !== null) return this.#objects.answerRead(read, { ok: false, ...misplaced });
-    const stamp = this.#stamp;
-    return this.#objects.read(
-      partition,
-      key,
-      (record) =>
-        this.#objects.answerRead(read, this.#answer(partition, this.#shortened(read, record), stamp)),
-      (code) => this.#objects.answerRead(read, { ok: false, code }),
-    );
+    const record = this.#objects.read(partition, key);
+    const answer: ReadAnswer = typeof record === "string"
+      ? { ok: false, code: record }
+      : this.#answer(partition, this.#shortened(read, record));
+    this.#objects.answerRead(read, answer);
   }
 
   /** Returns the record. Leaves out the values if the coordinator needs only the versions and the record is large. */
@@ -268,34 +243,24 @@ class ReplicaStore {
     return object === null ? record : encodeObject(withoutValues(object));
   }
 
-  #answer(partition: number, object: EncodedObject | null, stamp: number): ReadAnswer {
+  #answer(partition: number, object: EncodedObject | null): ReadAnswer {
     if (this.#partitions.outdated.has(partition)) return { ok: false, code: "not-whole", object: null };
+    const stamp = this.options.collection.announced;
     if (!this.#partitions.isSure(partition)) return { ok: false, code: "not-whole", object, stamp };
     return { ok: true, object, stamp };
   }
 
   #inspect(partition: number, key: Uint8Array): ReadAnswer | Promise<ReadAnswer> {
-    const objects = this.#objects;
-    const stamp = this.#stamp;
-    return objects.read<ReadAnswer>(
-      partition,
-      key,
-      (record) => {
-        if (record === null || objects.decode(record) !== null) return this.#answer(partition, record, stamp);
-        return this.#partitions.onDamaged(partition).then(() => ({ ok: false, code: "unreadable" }));
-      },
-      (code) => ({ ok: false, code }),
-    );
+    const record = this.#objects.read(partition, key);
+    if (typeof record === "string") return { ok: false, code: record };
+    if (record === null || this.#objects.decode(record) !== null) return this.#answer(partition, record);
+    return this.#partitions.onDamaged(partition).then(() => ({ ok: false, code: "unreadable" }));
   }
-
-  // --- writing ---------------------------------------------------------------------------------------------
 
   /** Reads and writes the records of this store for the {@link VersionCreator}. */
   readonly #storage: KeyStorage = {
-    read: ({ partition, key }, then, otherwise) => {
-      const stamp = this.#stamp;
-      return this.#objects.read(partition, key, (record) => then(record, stamp), otherwise);
-    },
+    stamp: () => this.options.collection.announced,
+    read: ({ partition, key }) => this.#objects.read(partition, key),
     write: (body, { object, record, before }, waiter) => {
       const refusal = this.#objects.groups.write(body.partition, body.key, record, waiter);
       if (refusal === null) this.#index.onWrite(body, object, record, before);
@@ -304,46 +269,52 @@ class ReplicaStore {
   };
 
   #onWrite(body: ReplicaWrite): void | Promise<void> {
-    const { collection, core } = this.#options;
+    const { collection, core } = this.options;
+    const objects = this.#objects;
     const refusal = this.#misplaced(body) ??
       (core.isStale(body.stamp, collection.sealed) ? { code: "collected" } : null) ??
       (this.#partitions.isBarred(body.partition) ? { code: "unavailable" } : null);
-    const incoming = this.#objects.accept(body, refusal);
-    if (incoming === null) return;
-    const stored = this.#objects.read(
-      body.partition,
-      body.key,
-      (local) => this.#merge(body, local, incoming),
-      (code) => {
-        this.#objects.answerWrite(body, { ok: false, code, definite: true });
-        return false;
-      },
-    );
+    // A simple object (`simple.ts`) need not be decoded, unless its version vector contains a version with this store's
+    // own actor id that the store never created.
+    const isSimple = refusal === null && core.isSimple(body.object) &&
+      counterIn(body.object, objects.dots.actorId) <= objects.dots.issued;
+    const incoming = isSimple ? null : objects.accept(body, refusal);
+    if (incoming === null && !isSimple) return;
+    const local = objects.read(body.partition, body.key);
+    if (typeof local === "string") {
+      return objects.answerWrite(body, { ok: false, code: local, definite: true });
+    }
+    const stored = this.#merge(body, local, incoming);
     if (stored instanceof Promise) return stored.then(() => {});
   }
 
   /**
-   * Merges the object of a write into the stored object, and answers the coordinator. Returns false if the store
-   * refused the write.
+   * Merges the object of a write into the stored object, and answers the coordinator. `incoming` is the decoded object;
+   * null if the object was too simple to need decoding (`simple.ts`). Returns false if the write was refused.
    */
-  #merge(body: Incoming, local: EncodedObject | null, incoming: StoredObject): boolean | Promise<boolean> {
-    if (local === null) return this.#commit(body, incoming, body.object, null);
+  #merge(
+    body: Incoming,
+    local: EncodedObject | null,
+    incoming: StoredObject | null,
+  ): boolean | Promise<boolean> {
+    if (local === null || incoming === null && replaces(body.object, local)) {
+      return this.#commit(body, incoming, body.object, local);
+    }
     if (equalBytes(local, body.object)) return this.#commit(body, incoming, body.object, body.object);
     const held = this.#objects.decode(local);
     if (held === null) return this.#replaceDamaged(body, incoming);
-    const object = this.#options.core.merge(held, incoming);
+    const object = this.options.core.merge(held, incoming ?? decodeObject(body.object));
     const record = encodeObject(object);
     return this.#commit(body, object, record, equalBytes(record, local) ? record : local);
   }
 
   /**
    * Writes a record. `before` is the record that it replaces: null if there is none, undefined if it is damaged. If
-   * `before` is `record` itself, the write changes nothing. Then the record is written again only if it may be missing
-   * on the disk.
+   * `before` is `record` itself, nothing has changed, and the record is written only if it may be missing on the disk.
    */
   #commit(
     body: Incoming,
-    object: StoredObject,
+    object: StoredObject | null,
     record: EncodedObject,
     before: EncodedObject | null | undefined,
   ): boolean {
@@ -357,12 +328,11 @@ class ReplicaStore {
   }
 
   /**
-   * Replaces a damaged record by the object of another replica. The damaged record may have contained an acknowledged
-   * sibling that this object lacks. Other owners may still have that sibling, so the partition counts as incomplete.
-   * The record may also have contained versions that this store created and no other node has, so the store takes a new
-   * actor id.
+   * Replaces a damaged record by the object of another replica. The record may have contained an acknowledged sibling
+   * that only other owners still have, so the partition counts as incomplete. It may also have contained versions that
+   * only this store had, so the store takes a new actor id.
    */
-  async #replaceDamaged(body: Incoming, incoming: StoredObject): Promise<boolean> {
+  async #replaceDamaged(body: Incoming, incoming: StoredObject | null): Promise<boolean> {
     this.#objects.dots.renew();
     if (await this.#partitions.onDamaged(body.partition)) {
       return this.#commit(body, incoming, body.object, undefined);

@@ -89,7 +89,7 @@ Deno.test("replica store: after the deadline, a read gets no answer and a write 
   await store.stop();
 });
 
-Deno.test("replica store: if the engine refuses a write that was stored before, the outcome of the write is unknown", async () => {
+Deno.test("replica store: if a write is stored, but the engine refuses to store it again, the client learns that it may have happened", async () => {
   const stage = await storeStage();
   const full = new EngineError("full", "full: no space");
   await stage.write(objectOf("v", REQUEST), 1);
@@ -105,7 +105,7 @@ Deno.test("replica store: if the engine refuses a write that was stored before, 
 });
 
 for (const [what, damage] of Object.entries(DAMAGES)) {
-  Deno.test(`replica store: after a record ${what} was replaced, reads do not count until all lost data is back`, async () => {
+  Deno.test(`replica store: after a record ${what} was replaced, the replica does not count in reads until all lost data is back`, async () => {
     let remembered = 0;
     const onIncomplete = () => Promise.resolve(void remembered++);
     const stage = await storeStage({ others: OTHERS, onIncomplete });
@@ -127,7 +127,7 @@ for (const [what, damage] of Object.entries(DAMAGES)) {
     await stage.stop();
   });
 
-  Deno.test(`replica store: a record ${what} is kept as long as its loss cannot be recorded`, async () => {
+  Deno.test(`replica store: a record ${what} is not overwritten before its loss has been recorded`, async () => {
     const stage = await storeStage({
       others: OTHERS,
       onIncomplete: () => Promise.reject(new Error("no disk")),
@@ -199,7 +199,7 @@ Deno.test("replica store: an engine that fails or is closed does not crash the s
   const { get, scan, sync } = engine;
   Object.assign(engine, { get: fail, scan: fail, sync: fail });
   await everything("unreadable false 0 refused");
-  Object.assign(engine, { get: later, scan: later, sync: later });
+  Object.assign(engine, { scan: later, sync: later });
   await everything("unreadable false 0 refused");
   Object.assign(engine, { get, scan, sync });
   await engine.close();
@@ -293,7 +293,7 @@ Deno.test("replica store: a read that needs no values gets large objects without
   await stage.stop();
 });
 
-Deno.test("replica store: after any loss of data, it takes a new id and asks for the lost data", async () => {
+Deno.test("replica store: after any loss of data, the store takes a new store id, and asks for the lost data", async () => {
   const losses: Record<string, (stage: StoreStage) => unknown> = {
     "all may be too old": ({ store }) => store.tell("loseAll", {}),
     "a record is damaged": async ({ engine, store }) => {
@@ -414,13 +414,11 @@ Deno.test("replica store: an object that adds nothing new is acknowledged, but n
   await stage.stop();
 });
 
-Deno.test("replica store: objects that arrive during a slow read are merged one after the other", async () => {
+Deno.test("replica store: objects that arrive at the same time are merged one after the other", async () => {
   const stage = await storeStage();
-  const get = stage.engine().get.bind(stage.engine());
-  Object.assign(stage.engine(), { get: (...of: Parameters<Engine["get"]>) => Promise.resolve(get(...of)) });
   await Promise.all([stage.write(objectOf("v"), 1), stage.write(objectWith(3), 2)]);
   assertEquals(stage.heard, ["1 wrote ok", "2 wrote ok"]);
-  assertEquals(decodeObject(await get(0, KEY) as EncodedObject).siblings.length, 2);
+  assertEquals(decodeObject(stage.engine().get(0, KEY)!).siblings.length, 2);
   await stage.stop();
 });
 

@@ -19,10 +19,10 @@ const suspectsOf = async ({ store }: StoreStage) => (await store.ask("listIncomp
 
 /** Events after which the store may lack versions that it has created. */
 const LOSSES: Readonly<Record<string, (stage: StoreStage) => unknown>> = {
-  "the directory may be an older copy": ({ store }) => store.tell("loseAll", {}),
+  "the data directory may be an older copy": ({ store }) => store.tell("loseAll", {}),
   "a copy that may be outdated is dropped": ({ store }) =>
     store.tell("resolve", { partition: 3, isRebuilt: true }),
-  "a partition now belongs to others": (stage) => stage.ring(2, GIVEN_AWAY),
+  "a partition now belongs to other members": (stage) => stage.ring(2, GIVEN_AWAY),
   "damaged files are rewritten": ({ engine, store }) => {
     Object.assign(engine(), { mend: (onLoss: (lost: number[]) => unknown) => onLoss([0]) });
     store.tell("mend", {});
@@ -39,7 +39,7 @@ const LOSSES: Readonly<Record<string, (stage: StoreStage) => unknown>> = {
 };
 
 for (const [what, happen] of Object.entries(LOSSES)) {
-  Deno.test(`replica store: it takes a new actor id when ${what} (kv679)`, async () => {
+  Deno.test(`replica store: it uses a new actor id in version vectors when ${what} (kv679)`, async () => {
     const stage = await storeStage({ others: OTHERS, suspects: [3] });
     await stage.write(objectOf("v"), 1);
     const before = await actorOf(stage);
@@ -87,7 +87,7 @@ Deno.test("replica store: a store that may lack acknowledged writes does not col
   await stage.stop();
 });
 
-Deno.test("replica store: client writes can be stopped on the condition that the store is empty", async () => {
+Deno.test("replica store: it blocks client writes on request, but only if it is empty", async () => {
   const empty = await storeStage({ others: OTHERS });
   const raise = { raised: true, ifEmpty: true };
   assertEquals(await empty.store.ask("fence", raise, ASK), { holdsData: false });
@@ -253,7 +253,7 @@ Deno.test("replica store: it drops a copy on request only if the copy may be out
   await stage.stop();
 });
 
-Deno.test("replica store: a copy no longer counts as outdated once its partition belongs to others", async () => {
+Deno.test("replica store: a copy no longer counts as outdated once its partition belongs to other members", async () => {
   const stage = await storeStage({ others: OTHERS, suspects: [0, 1, 2] });
   await stage.ring(2, { owners: [[1, 2], [1, 2], [0, 1, 2], [0, 1, 2]] });
   assertEquals(await suspectsOf(stage), [2]);

@@ -107,7 +107,7 @@ Deno.test("replica store: when it drops a partition, it forgets the tombstones a
   await stage.stop();
 });
 
-Deno.test("replica store: if a copy of the store fails after its requester has ended, nothing else fails", async () => {
+Deno.test("replica store: if its files cannot be copied, nothing else fails, even if nobody waits for the result any more", async () => {
   const stage = await storeStage(); // an engine in memory cannot be copied
   await stage.store.ask("copyStore", { directory: "d", onProgress: () => {} }, ASK);
   await stage.advance(0);

@@ -1,20 +1,17 @@
 /**
  * The messages with which the replicas of a partition find and repair differences (`actors/repair/exchange.ts`).
  *
- * Every request names the epoch of the ring that the sender uses. A store refuses the request if it does not own the
- * partition, or if the owners have changed since that epoch. In an answer, `ok` is false if the request was refused or
- * the disk cannot be read.
+ * A store refuses a request if it does not own the partition, or if the owners have changed since the epoch of the
+ * sender's ring. In an answer, `ok` is false if the request was refused or the disk cannot be read.
  *
  * If the engine of a store has failed to write, the store still sends the keys and objects that it has. But it sends no
  * digests of whole partitions, and merges nothing.
- *
- * @module
  */
 
 import type { Cut } from "../repair/digest.ts";
-import type { PartitionEntry, Placement, Stamped } from "./placement.ts";
+import type { PartitionEntry, Placement, Stamped } from "./protocol.ts";
 
-/** The most partitions in one request `treeRoots`, and the most cuts in one request `treeDigests`. */
+/** The most partitions in one request `treeRoots`, and the most boundaries in one request `treeDigests`. */
 export const TREE_ITEMS = 1024;
 
 export interface Stretch extends Placement {
@@ -24,16 +21,14 @@ export interface Stretch extends Placement {
   readonly upTo: Cut;
 }
 
-/** The digests of partitions or ranges (`encodeDigest`). A digest is null if this store cannot provide it. */
+/** One digest (`encodeDigest`) for each requested partition or range; null if this store cannot provide it. */
 export interface Digests {
   readonly ok: boolean;
-  /** One digest for each partition or range that was asked about. */
   readonly digests: readonly (Uint8Array | null)[];
 }
 
-/** The digests of a range that was divided into pieces. */
+/** The digests of the pieces of a range. `cuts`: the boundaries of the pieces, including both ends of the range. */
 export interface CutDigests extends Digests {
-  /** The cuts where the pieces begin and end: one more than there are pieces. */
   readonly cuts: readonly Cut[];
 }
 
@@ -51,7 +46,6 @@ export interface KeyPage {
 export interface Objects extends Stamped {
   readonly ok: boolean;
   readonly entries: readonly PartitionEntry[];
-  /** The sender must ask again for the remaining keys. */
   readonly done: number;
 }
 
@@ -70,24 +64,24 @@ export const NO_OBJECTS: Objects = { ok: false, entries: [], done: 0, stamp: 0 }
 export type TreeProtocol = {
   /** Return the digests of whole partitions. */
   treeRoots: [{ epoch: number; partitions: readonly number[] }, Digests];
-  /** Divide a range into at most `most` pieces. Local only. */
+  /** Divide a range into at most `most` pieces, and return their digests. Sent only by this node. */
   treePieces: [Stretch & { most: number }, CutDigests];
-  /** Return a digest of the keys between each cut and the next. */
+  /** Return the digest of each range between two neighbouring boundaries (`cuts`). */
   treeDigests: [Placement & { cuts: readonly Cut[] }, Digests];
   /** Return one page of the keys in a range, with the hashes of their objects: at most `most` keys. */
   treeKeys: [Stretch & { most?: number }, KeyPage];
   treeObjects: [Placement & { keys: readonly Uint8Array[] }, Objects];
   treeMerge: [Placement & Stamped & { entries: readonly PartitionEntry[] }, MergeAnswer];
-  /** Read some of the keys that the trees do not contain yet. Sent by the store's own timer. */
+  /** Read some of the keys that the hash trees do not contain yet. Sent by the store's own timer. */
   survey: [Record<never, never>, void];
 };
 
-/** The state of the hash trees, for `status`. */
+/** What the node's status report says about the hash trees. */
 export interface TreeStatus {
-  /** How many partitions have a tree that does not contain all keys yet. */
+  /** How many partitions have a hash tree that does not contain all keys yet. */
   readonly unknown: number;
-  /** How many leaves all trees have together. */
+  /** How many leaves all hash trees have together. */
   readonly leaves: number;
-  /** How often a tree did not match the stored data although nothing was damaged. That is a bug. */
+  /** How often a hash tree did not match the stored data although nothing was damaged. That is a bug. */
   readonly wrong: number;
 }

@@ -1,18 +1,14 @@
 /**
  * The hash trees of a store: one for each partition that holds any keys. Every write updates the tree. When the store
  * starts, it builds the trees again from the stored records, one slice at a time. This is called a survey.
- * `key_index.ts` uses the same survey, so that a start reads each partition only once.
  *
  * The store reads a slice and adds it to the tree while it handles one message, so that no write comes in between. A
  * slice is small, so that clients do not wait long. Damaged records are left out, as if they did not exist. So if
  * another owner has the object, it finds the difference and sends the object.
  *
  * If the disk damages a record, the tree still contains the hash of the original record. So whenever the store lists
- * keys for another owner, it compares the records with the tree, and corrects the tree. If they differ although no
- * record is damaged, some code has written a record without updating the tree. Such bugs are counted and shown in
- * `status`.
- *
- * @module
+ * keys for another owner, it also corrects the tree. If the tree was wrong although no record is damaged, some code has
+ * written a record without updating the tree. Such bugs are counted and shown in `status`.
  */
 
 import type { EngineError, ScanOptions } from "../../storage/engine.ts";
@@ -26,13 +22,13 @@ import {
   isWithin,
 } from "../repair/digest.ts";
 import { type HashTree, LEAF_KEYS } from "../repair/hash_tree.ts";
-import { encodeHash } from "../objects/hash.ts";
+import { encodeHash, type ObjectHash } from "../objects/hash.ts";
+import { equalBytes } from "../runtime/bytes.ts";
 import type { Records } from "./records.ts";
 import type { ReplicaStoreCore } from "./options.ts";
-import { PAGE_ENTRIES } from "./protocol.ts";
+import { PAGE_ENTRIES, type PartitionEntry } from "./protocol.ts";
 import type { EncodedObject } from "../objects/ids.ts";
 import type { StoredObject } from "../objects/object.ts";
-import type { PartitionEntry } from "./placement.ts";
 import {
   type CutDigests,
   type Digests,
@@ -44,7 +40,7 @@ import {
   type TreeStatus,
 } from "./tree_protocol.ts";
 
-/** The most keys and bytes in one slice of a survey. */
+/** How many keys of a partition are read at a time to build its hash tree. `SLICE_BYTES` limits their size. */
 const SLICE_ENTRIES = 256;
 const SLICE_BYTES = 128 * 1024;
 /** The assumed number of keys in a range whose digest is not known. */
@@ -55,11 +51,13 @@ const PAGE_BYTES = 512 * 1024;
 export interface TreesParts {
   readonly core: Pick<ReplicaStoreCore, "objectHash" | "newTree">;
   readonly objects: Records;
-  /** Called when there is something to survey. {@link Trees.survey} must then be called soon. */
+  /** Called when a tree is not complete, so that {@link Trees.survey} must be called soon. */
   wake(): void;
-  /** Called for each object that a survey has read. */
+  /** Called for each object that was read to build a tree. */
   onMet(partition: number, key: Uint8Array, object: StoredObject): void;
 }
+
+type Limits = Pick<ScanOptions, "limit" | "limitBytes">;
 
 interface Slice {
   readonly keys: readonly HashedKey[];
@@ -69,11 +67,14 @@ interface Slice {
 
 export class Trees {
   readonly #trees = new Map<number, HashTree>();
-  /** Partitions that must be surveyed, at least in part. */
+  /** Partitions whose trees are not complete, so that some of their keys must be read. */
   readonly #unsettled = new Set<number>();
-  /** Partitions for which a survey has left out damaged objects. */
+  /** Partitions whose trees may lack objects, because these were damaged when the tree was built. */
   readonly #leftOut = new Set<number>();
   #wrong = 0;
+  #lastKey: Uint8Array = new Uint8Array(0);
+  #lastRecord: EncodedObject = this.#lastKey;
+  #lastHash: ObjectHash = { low: 0, high: 0 };
 
   constructor(readonly parts: TreesParts) {
     for (const partition of parts.objects.engine.partitions()) {
@@ -90,19 +91,26 @@ export class Trees {
     before: EncodedObject | null,
     after: EncodedObject | null,
   ): void {
-    // An earlier survey may have left out the old record as damaged, although it can be read now. Then the tree does
-    // not contain its hash. So survey this part of the tree again.
+    // If the old record was damaged when the tree was built, the tree lacks it. So read the keys around it again.
     if (before !== null && this.#leftOut.has(partition)) return this.doubt(partition, key);
-    const { objectHash } = this.parts.core;
     const tree = this.#of(partition);
-    tree.change(key, before && objectHash(key, before), after && objectHash(key, after));
+    tree.change(key, before && this.#hashOf(key, before), after && this.#hashOf(key, after));
     this.#settle(partition, tree);
   }
 
-  /** Builds the tree of a partition again. This reads all of its objects (`key_index.ts`). */
+  /** Hashes a record. Keeps the last hash, because the next write to the same key needs it again. */
+  #hashOf(key: Uint8Array, record: EncodedObject): ObjectHash {
+    if (!equalBytes(record, this.#lastRecord) || !equalBytes(key, this.#lastKey)) {
+      this.#lastHash = this.parts.core.objectHash(key, record);
+      this.#lastRecord = record;
+      this.#lastKey = key;
+    }
+    return this.#lastHash;
+  }
+
+  /** Builds the tree of a partition again. This reads all of its objects. */
   resurvey(partition: number): void {
     if (!this.parts.objects.engine.partitions().includes(partition)) {
-      // The partition is empty, so its tree must be empty too.
       this.#trees.delete(partition);
       return void this.#unsettled.delete(partition);
     }
@@ -111,20 +119,20 @@ export class Trees {
     this.#settle(partition, tree);
   }
 
-  /** Marks the leaf of a key to be surveyed again, because the tree may not match the object under the key. */
+  /** Marks the keys around this key to be read again, because the tree may not match the object under the key. */
   doubt(partition: number, key: Uint8Array): void {
     const tree = this.#of(partition);
     tree.doubt(key);
     this.#settle(partition, tree);
   }
 
-  /** Forgets the tree of a partition that is dropped. If the partition still has records, they are surveyed again. */
+  /** Forgets the tree of a partition that is dropped. If the partition still has records, the tree is built again. */
   forget(partition: number): void {
     this.#leftOut.delete(partition);
     this.resurvey(partition);
   }
 
-  /** Surveys one slice. Returns whether there are more, or `failed` if the records cannot be read now. */
+  /** Reads some keys to build the trees. Returns `more` if other keys are left, and `failed` if the disk has failed. */
   async survey(): Promise<"more" | "done" | "failed"> {
     const [partition] = this.#unsettled;
     if (partition === undefined) return "done";
@@ -132,13 +140,8 @@ export class Trees {
     const place = tree.survey();
     if (place !== null) {
       const limit = Math.min(SLICE_ENTRIES, (place.keys ?? SLICE_ENTRIES) + 1);
-      const stretch = {
-        partition,
-        ...(place.after && { after: place.after }),
-        limit,
-        limitBytes: SLICE_BYTES,
-      };
-      const slice = await this.#read(stretch, place.keys !== null);
+      const limits = { limit, limitBytes: SLICE_BYTES };
+      const slice = await this.#read(partition, place.after, limits, place.keys !== null);
       if (slice === null) return "failed";
       this.#learn(partition, place.after, slice);
     }
@@ -167,7 +170,7 @@ export class Trees {
     const tree = this.#of(partition);
     const expected = tree.pieces(after, upTo, 1).digests[0]?.keys ?? UNKNOWN_ENTRIES;
     const limit = Math.min(PAGE_ENTRIES, most, expected + 1);
-    const slice = await this.#read({ partition, ...(after && { after }), limit, limitBytes: PAGE_BYTES });
+    const slice = await this.#read(partition, after, { limit, limitBytes: PAGE_BYTES });
     if (slice === null) return NO_KEYS;
     this.#learn(partition, after, slice);
     this.#settle(partition, tree);
@@ -175,27 +178,22 @@ export class Trees {
     const inside = slice.keys.filter(({ key }) => isWithin(key, upTo));
     const isAll = isEnd || inside.length < slice.keys.length || inside.length === 0 ||
       isSameCut(inside.at(-1)!.key, upTo);
-    // If the page is not short, end it with a leaf. Then the next page begins with a leaf, and is compared with it.
+    // End a full page where a leaf of the tree ends, so that the next page begins with a whole leaf.
     const end = isAll || most < PAGE_ENTRIES ? -1 : inside.findLastIndex(({ key }) => tree.hasEnd(key));
     const keys = (end < 0 ? inside : inside.slice(0, end + 1))
       .map(({ key, hash }) => ({ key, hash: encodeHash(hash) }));
     return { ok: true, keys, next: isAll ? null : keys.at(-1)!.key, isDamaged };
   }
 
-  async objects(partition: number, keys: readonly Uint8Array[], stamp: number): Promise<Objects> {
+  objects(partition: number, keys: readonly Uint8Array[], stamp: number): Objects {
     const { objects } = this.parts;
     const entries: PartitionEntry[] = [];
     let sizeBytes = 0;
     let done = 0;
     for (; done < keys.length && sizeBytes < PAGE_BYTES; done++) {
       const key = keys[done]!;
-      const object = await objects.read<EncodedObject | null | undefined>(
-        partition,
-        key,
-        (record) => record,
-        () => undefined,
-      );
-      if (object === undefined) return NO_OBJECTS;
+      const object = objects.read(partition, key);
+      if (typeof object === "string") return NO_OBJECTS;
       if (object === null || objects.decode(object) === null) continue;
       entries.push({ key, object });
       sizeBytes += object.length;
@@ -231,15 +229,13 @@ export class Trees {
     const wrong = this.#of(partition).learn(after, keys, isEnd);
     if (wrong === 0 || this.#leftOut.has(partition)) return;
     this.#wrong++;
-    this.parts.objects.log.error("a hash tree did not match its partition, and was corrected", {
-      partition,
-    });
+    const message = "a hash tree did not match its partition, and was corrected";
+    this.parts.objects.log.error(message, { partition });
   }
 
-  /** Reads and hashes records; null if that fails. `isMet`: they were checked before, and are not decoded. */
-  async #read(options: ScanOptions, isMet = false): Promise<Slice | null> {
+  /** Reads and hashes records; null if that fails. `isMet`: they were checked before, and are only hashed now. */
+  async #read(partition: number, after: Cut, limits: Limits, isMet = false): Promise<Slice | null> {
     const { core, objects } = this.parts;
-    const { partition } = options;
     if (objects.isClosed) return null;
     let isDamaged = false;
     const onDamaged = (error: EngineError) => {
@@ -247,9 +243,9 @@ export class Trees {
       objects.unreadable(`damaged data of partition ${partition} is left out of its hash tree`, error);
     };
     try {
-      const scanned = objects.engine.scan({ ...options, onDamaged });
-      // Await only a promise. Awaiting another value also lets other messages run, and a write could come between
-      // reading the records and updating the tree.
+      const scanned = objects.engine.scan({ partition, ...(after && { after }), ...limits, onDamaged });
+      // Do not await a plain value: even that lets other messages run, and a write could come between reading the
+      // records and updating the tree.
       const page = scanned instanceof Promise ? await scanned : scanned;
       const keys: HashedKey[] = [];
       for (const { key, record } of page.entries) {
@@ -261,14 +257,13 @@ export class Trees {
       const last = page.entries.at(-1);
       if (!page.done && keys.length === 0 && last !== undefined) {
         // All records of this page are damaged: continue after them.
-        const rest = await this.#read({ ...options, after: last.key }, isMet);
+        const rest = await this.#read(partition, last.key, limits, isMet);
         return rest && { ...rest, isDamaged: true };
       }
       return { keys, isEnd: page.done, isDamaged };
     } catch (error) {
-      if (!objects.isClosed) {
-        objects.log.warn("a hash tree cannot be built now", { partition, error: String(error) });
-      }
+      const fields = { partition, error: String(error) };
+      if (!objects.isClosed) objects.log.warn("a hash tree cannot be built now", fields);
       return null;
     }
   }

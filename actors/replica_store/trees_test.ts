@@ -77,7 +77,7 @@ Deno.test("trees: if a partition could not be dropped, its hash tree is built ag
   assertEquals([trees.root(LEFT), trees.describe().wrong], [before, 0]);
 });
 
-Deno.test("trees: a hash tree stays correct when a record that a faulty read left out is replaced (989001934)", async () => {
+Deno.test("trees: a hash tree stays correct if a faulty read misses a record, and the record is replaced later (989001934)", async () => {
   const { engine } = await twoPartitions();
   const [lost, other] = ["key", "other"].map(encodeUtf8) as [Uint8Array, Uint8Array];
   void engine.write([{ partition: LEFT, key: other, record: objectOf(1, 2) }]);
@@ -199,16 +199,11 @@ Deno.test("trees: objects are sent in pages of 512 KiB, and missing or damaged o
   await engine.write([{ partition: LEFT, key: damaged!, record: Uint8Array.of(1) }]);
   for (const key of keys) await engine.write([{ partition: LEFT, key, record: quarter }]);
   const { trees } = treesOver(engine);
-  const get = engine.get.bind(engine);
-  const slow = (...of: Parameters<Engine["get"]>) => Promise.resolve(get(...of));
-  for (const read of [get, slow]) {
-    Object.assign(engine, { get: read });
-    const page = await trees.objects(LEFT, keys, 7);
-    const entries = keys.slice(0, 4).map((key) => ({ key, object: quarter }));
-    assertEquals(page, { ok: true, entries, done: 4, stamp: 7 });
-    const rest = await trees.objects(LEFT, [damaged!, missing!, keys[4]!], 7);
-    assertEquals([rest.entries.length, rest.done], [1, 3]);
-  }
+  const page = trees.objects(LEFT, keys, 7);
+  const entries = keys.slice(0, 4).map((key) => ({ key, object: quarter }));
+  assertEquals(page, { ok: true, entries, done: 4, stamp: 7 });
+  const rest = trees.objects(LEFT, [damaged!, missing!, keys[4]!], 7);
+  assertEquals([rest.entries.length, rest.done], [1, 3]);
 });
 
 Deno.test("trees: a write that did not update its hash tree is detected, counted as a bug, and corrected", async () => {

@@ -1,12 +1,9 @@
 /**
- * Creates versions from client writes. For each write it checks the request, merges the new version into the local
- * object and stores the result.
+ * Creates versions from client writes.
  *
  * This happens on a node that stores the key, because the new version must be merged into the stored object before it
  * is sent to other nodes (the gap rule, `object.ts`). The object is read and replaced while the store handles one
  * message, so that no other write comes in between.
- *
- * @module
  */
 
 import { covers, descends, EMPTY_CLOCK } from "../objects/clock.ts";
@@ -14,31 +11,22 @@ import { encodeObject } from "../objects/codec.ts";
 import { replacedBy, unseen } from "../objects/conflicts.ts";
 import type { Seen } from "../objects/context.ts";
 import type { EncodedObject } from "../objects/ids.ts";
-import { seenAfter, type StoredObject } from "../objects/object.ts";
+import { seenAfter, seenIn, type StoredObject } from "../objects/object.ts";
 import type { Ring } from "../ring_manager/ring.ts";
 import type { Clock as Time } from "../runtime/environment.ts";
 import type { Waiter } from "./commit_groups.ts";
 import type { ObjectStore } from "./object_store.ts";
 import type { ReplicaStoreCore, ReplicaStoreOptions } from "./options.ts";
-import type { Placement } from "./placement.ts";
-import type { Mint, MintAnswer, WriteRefusal } from "./protocol.ts";
+import type { Mint, MintAnswer, Placement, WriteRefusal } from "./protocol.ts";
 import type { RecordTrouble } from "./records.ts";
 
 /** The place where the versions of a key are stored: the replica store, or the hints for one node. */
 export interface KeyStorage {
-  /**
-   * Reads the record of the key and calls `then` with it, or calls `otherwise` if the record cannot be read. `stamp` is
-   * the stamp for the new version: see `collection.ts`.
-   */
-  read(
-    body: Mint,
-    then: (record: EncodedObject | null, stamp: number) => void | Promise<void>,
-    otherwise: (trouble: RecordTrouble) => void,
-  ): void | Promise<void>;
-  /**
-   * Replaces the record `version.before` by `version.record`. `waiter` gets an answer when the new record is durable.
-   * Returns why the store refuses the record; null if the store accepts it.
-   */
+  /** The number of the present tombstone collection round. It is sent with each new version: see `collection.ts`. */
+  stamp(): number;
+  /** Returns the record of the key, null if there is none, or why it cannot be read. */
+  read(body: Mint): EncodedObject | null | RecordTrouble;
+  /** Stores a version, and answers `waiter` when it is durable. Returns null, or why the store refuses the version. */
   write(body: Mint, version: Version, waiter: Waiter): WriteRefusal | null;
 }
 
@@ -51,15 +39,13 @@ export interface Version {
   readonly before: EncodedObject | null;
 }
 
-/** The options of {@link VersionCreator}. */
 export interface CreatorOptions
   extends Pick<ReplicaStoreOptions, "node" | "conflicts" | "wallMs" | "refusing"> {
   readonly core: Pick<ReplicaStoreCore, "mint" | "decodeSeen">;
-  /** Decodes records, names versions and answers the coordinator. */
   readonly store: Pick<ObjectStore, "dots" | "decode" | "renewIfAhead" | "answerMint">;
   readonly clock: Time;
   ring(): Ring;
-  /** Whether client writes have to wait for a change of the ring. */
+  /** Whether client writes are refused until the members have agreed on the next ring. */
   isFenced(): boolean;
   /** Whether a partition accepts no objects now, because its copy may be outdated. */
   isBarred(partition: number): boolean;
@@ -71,24 +57,17 @@ export interface CreatorOptions
 
 type Refusal = MintAnswer & { readonly ok: false };
 
-/** Creates versions from client writes. */
 export class VersionCreator {
-  /** With the policy `last-write-wins`: how many values were replaced by clients that had not seen them. */
+  /** With the policy `last-write-wins`: how many values were replaced by writes of clients that had not read them. */
   overwritten = 0;
-  readonly #options: CreatorOptions;
 
-  constructor(options: CreatorOptions) {
-    this.#options = options;
-  }
+  constructor(readonly options: CreatorOptions) {}
 
-  /**
-   * Creates a version from a client write and answers the coordinator. If no version can be created, the answer says
-   * why.
-   */
+  /** Creates a version from a client write, and answers the coordinator. */
   create(body: Mint, storage: KeyStorage): void | Promise<void> {
     const refused = this.#refusalOf(body);
     if (refused !== null) return this.#refuse(body, ...refused);
-    const { core, store, ring } = this.#options;
+    const { core, store, ring } = this.options;
     const seen = body.context === null
       ? { clock: EMPTY_CLOCK }
       : core.decodeSeen(body.context, body.key, ring().clusterId);
@@ -99,16 +78,14 @@ export class VersionCreator {
     if (store.renewIfAhead(seen.clock) || seen.own && store.renewIfAhead([seen.own])) {
       return this.#refuse(body, "bad-context", "the context names a version that this node never issued");
     }
-    return storage.read(
-      body,
-      (local, stamp) => this.#merge(body, seen, local, { storage, stamp }),
-      (code) => this.#refuse(body, code, "the local store cannot be read or written now"),
-    );
+    const local = storage.read(body);
+    if (typeof local !== "string") return this.#merge(body, seen, local, storage);
+    this.#refuse(body, local, "the local store cannot be read or written now");
   }
 
   /** Returns why this store cannot create any version now; null if it can. */
   #refusalOf(body: Mint): [Refusal["code"], message: string] | null {
-    const { clock, isMisplaced, refusing, isFenced, isBarred } = this.#options;
+    const { clock, isMisplaced, refusing, isFenced, isBarred } = this.options;
     if (clock.now() >= body.deadline) {
       return ["unavailable", "the deadline passed before a version was created"];
     }
@@ -120,18 +97,13 @@ export class VersionCreator {
     return ["unavailable", "this node does not know yet whether its copy of the partition is outdated"];
   }
 
-  /** Merges the write into the local object, stores the result and answers the coordinator. */
-  #merge(
-    body: Mint,
-    seen: Seen,
-    local: EncodedObject | null,
-    { storage, stamp }: { readonly storage: KeyStorage; readonly stamp: number },
-  ): void | Promise<void> {
-    const { core, store, clock, node, conflicts, onDamaged } = this.#options;
+  #merge(body: Mint, given: Seen, local: EncodedObject | null, storage: KeyStorage): void | Promise<void> {
+    const { core, store, clock, node, conflicts, onDamaged } = this.options;
     const { dots } = store;
     const { partition, requestId, ticket, span, adds, ageMs } = body;
-    const { clock: context, own } = seen;
     const held = local === null ? null : store.decode(local);
+    const seen = body.replace && held !== null ? seenIn(held) : given;
+    const { clock: context, own } = seen;
     if (local !== null && held === null) {
       this.#refuse(body, "unreadable", "the local replica of the key is damaged");
       return onDamaged(partition).then(() => {});
@@ -157,14 +129,14 @@ export class VersionCreator {
       contentType: body.contentType,
       ageMs,
       adds,
-      nowMs: needsTime ? this.#options.wallMs() ?? -Infinity : undefined,
+      nowMs: needsTime ? this.options.wallMs() ?? -Infinity : undefined,
       dot: dots.next(),
     });
     if (!minted.ok) {
       if (minted.code === "future-dot") store.renewIfAhead(held?.clock ?? context);
       return this.#refuse(body, minted.code, minted.message);
     }
-    dots.issue();
+    dots.issued++;
     const { applied, object } = minted;
     const record = applied ? encodeObject(object) : local ?? encodeObject(object);
     const refusal = storage.write(body, { object, record, before: local }, { ticket, from: node, span });
@@ -172,21 +144,20 @@ export class VersionCreator {
       return this.#refuse(body, refusal, "the local store takes no writes now", applied);
     }
     if (applied && !adds) this.overwritten += unseen(conflicts, seen, held);
-    store.answerMint(ticket, { ok: true, object: record, stamp, seen: seenAfter(object, seen, requestId) });
+    // If `applied` is false, this is a retry that replaced nothing. So the client has seen only what its context says.
+    const newSeen = seenAfter(object, applied ? seen : given, requestId);
+    store.answerMint(ticket, { ok: true, object: record, stamp: storage.stamp(), seen: newSeen });
   }
 
-  /**
-   * Returns when the value expires: undefined if it never expires, null if this node does not know the current time
-   * yet.
-   */
+  /** Returns when the value expires: undefined if never, null if this node does not know the current time yet. */
   #expiryOf({ value, ttlMs, expiresMs }: Mint): number | undefined | null {
     if (ttlMs === undefined || value === null) return expiresMs;
-    const nowMs = this.#options.wallMs();
+    const nowMs = this.options.wallMs();
     return nowMs === null ? null : nowMs + ttlMs;
   }
 
   #refuse({ ticket, span }: Mint, code: Refusal["code"], message: string, definite = true): void {
     span?.end(code);
-    this.#options.store.answerMint(ticket, { ok: false, code, message, definite });
+    this.options.store.answerMint(ticket, { ok: false, code, message, definite });
   }
 }

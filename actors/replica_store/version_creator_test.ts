@@ -7,7 +7,7 @@ import { decodeSeen, encodeContext } from "../objects/context.ts";
 import { Dots } from "../objects/dots.ts";
 import { type CreatorOptions, type KeyStorage, VersionCreator } from "./version_creator.ts";
 import { mint as mintObject, type StoredObject } from "../objects/object.ts";
-import { decodeObject } from "../objects/codec.ts";
+import { decodeObject, encodeObject } from "../objects/codec.ts";
 import type { Mint, MintAnswer, WriteRefusal } from "./protocol.ts";
 import type { EncodedObject } from "../objects/ids.ts";
 import { KEY, objectOf, settled, storeStage } from "./testing/store_stage.ts";
@@ -72,7 +72,8 @@ async function mintAt(
     ...more,
   });
   const storage: KeyStorage = {
-    read: (_, then) => then(local, 3),
+    stamp: () => 3,
+    read: () => local,
     write(_, { record, before }) {
       if (more.refusal !== undefined) return more.refusal;
       written.push(decodeObject(record));
@@ -137,6 +138,14 @@ Deno.test("version creator: a write that is already stored is acknowledged, and 
   assertEquals([again.ok, told, written], [true, ["stored"], [decodeObject(held)]]);
   const { answer } = await mintAt(held, { requestId }, { refusal: "overloaded" });
   assertEquals(answer.ok || answer.definite, false, "it may be on the disk");
+});
+
+Deno.test("version creator: the context of a repeated write with `replace` covers no later writes", async () => {
+  const requestId = "01".repeat(16);
+  const { written: [both] } = await mintAt(objectOf("held", requestId));
+  const { answer } = await mintAt(encodeObject(both!), { requestId, replace: true });
+  assert(answer.ok);
+  assertEquals(answer.seen, { clock: [], own: DOT });
 });
 
 Deno.test("version creator: expiry times use the common clock of the members, and tombstones never expire", async () => {

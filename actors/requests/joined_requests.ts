@@ -1,27 +1,25 @@
 /**
  * Requests of many clients for the same key at the same time.
  *
- * The problem: a value has expired from a cache, and fifty clients write it anew at the same time. No write knows of
+ * The problem: a value has expired from a cache, and fifty clients write a new one at the same time. No write knows of
  * the others, so all fifty values stay as siblings, and every further write must carry them all. With values of 20 KB,
- * this stopped a cluster. Fifty reads of a large value are as bad.
+ * this stopped a cluster. Fifty reads of a large value at the same time are as bad.
  *
- * The idea: a node makes such requests one after the other. While one is under way, those that wait are joined: only
- * the latest is made, and its outcome answers them all. This is correct, because it begins after all of them have
- * arrived: a read misses no write that was acknowledged before, and a write would replace the earlier ones anyway.
- *
- * @module
+ * The idea: a node sends such requests one after the other. While one is under way, the others wait. Of those that
+ * wait, only the latest is sent, and its outcome answers them all. This is correct, because the latest request begins
+ * after all of them have arrived: a read misses no write that was acknowledged before, and a write would replace the
+ * earlier ones anyway.
  */
 
-/** A request that is made, or will be. */
 interface Made<T> {
   request: () => Promise<T>;
-  /** Whether a later request may still take the place of this one. */
+  /** Whether a later request may be sent instead of this one. */
   mayBeJoined: boolean;
-  readonly outcome: Promise<T>;
+  outcome: Promise<T>;
 }
 
 /**
- * Makes requests for the same key one after the other, and joins those that wait.
+ * Sends requests for the same key one after the other. If several wait, only the latest is sent, and answers them all.
  *
  * @example
  * ```ts
@@ -37,33 +35,27 @@ interface Made<T> {
  * ```
  */
 export class JoinedRequests<T> {
-  /** Maps each key that is in use to its last request. */
+  /** Maps each key with unfinished requests to the latest of them. */
   readonly #last = new Map<string, Made<T>>();
 
-  /**
-   * Make a request after the earlier ones for its key. Resolves to its outcome, or to that of a later request that took
-   * its place. `request` must not reject.
-   *
-   * @param mayBeJoined whether a later request may take the place of this one
-   */
+  /** Send a request after the earlier ones for its key. If `mayBeJoined`, a later request may be sent instead of it. */
   run(key: string, request: () => Promise<T>, mayBeJoined: boolean): Promise<T> {
     const last = this.#last.get(key);
     if (last?.mayBeJoined) {
       Object.assign(last, { request, mayBeJoined });
       return last.outcome;
     }
+    const next: Made<T> = { request, mayBeJoined, outcome: undefined! };
     const begin = () => {
       next.mayBeJoined = false;
       return next.request();
     };
-    const next: Made<T> = {
-      request,
-      mayBeJoined,
-      outcome: (last?.outcome ?? Promise.resolve()).then(begin).finally(() => {
-        if (this.#last.get(key) === next) this.#last.delete(key);
-      }),
-    };
+    next.outcome = last === undefined ? begin() : last.outcome.then(begin);
     this.#last.set(key, next);
+    const forget = () => {
+      if (this.#last.get(key) === next) this.#last.delete(key);
+    };
+    next.outcome.then(forget, forget);
     return next.outcome;
   }
 }

@@ -2,7 +2,7 @@ import { macrotask } from "../runtime/real/clock.ts";
 import { assertEquals } from "../runtime/testing/assert.ts";
 import { JoinedRequests } from "./joined_requests.ts";
 
-Deno.test("requests for one key wait for each other, and those that wait are joined", async () => {
+Deno.test("requests for one key run one after the other, and waiting ones are joined into one", async () => {
   const writes = new JoinedRequests<string>();
   const begun: string[] = [];
   const ends: (() => void)[] = [];

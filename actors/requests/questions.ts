@@ -1,13 +1,10 @@
 import type { NodeId } from "../objects/ids.ts";
 
-/**
- * Cancels questions to a member when the connection to it breaks. Their answers may be lost, and a client should not
- * wait for them.
- */
+/** Cancels the requests to a member when the connection to it breaks, because the answers may be lost. */
 export class Questions {
   readonly #cancels = new Map<NodeId, AbortController>();
 
-  /** Returns the signal that cancels a question to this member. */
+  /** Returns the signal that cancels a request to this member. */
   signalOf(node: NodeId): AbortSignal {
     const cancel = this.#cancels.get(node) ?? new AbortController();
     this.#cancels.set(node, cancel);

@@ -1,19 +1,18 @@
 /**
  * The requests that an actor has sent to the coordinator. Each has a number, and the coordinator's answer contains the
  * same number.
- *
- * @module
  */
 
 import type { GetOutcome, PutOutcome } from "../coordinator/protocol.ts";
+import type { Random } from "../runtime/environment.ts";
+import type { TellResult } from "../runtime/protocol.ts";
 
 /** A request that was passed to the coordinator. */
 export interface Ticket {
-  /** The session that waits for the answer. */
+  /** The object that gets the answer, for example the session of a client. */
   readonly waiter: { answer(ticket: Ticket, outcome: GetOutcome | PutOutcome): void };
   /** The number that the client has given the request. */
   readonly number: number;
-  /** The deadline, on the node's clock. */
   readonly deadline: number;
   /** The size of the request. The total size of a client's requests under way is limited. */
   readonly sizeBytes: number;
@@ -21,36 +20,25 @@ export interface Ticket {
   readonly isWrite: boolean;
 }
 
-/**
- * How long after the deadline of a request the actor still waits for the coordinator's answer. After that, it
- * answers `timeout` itself.
- */
+/** How long after its deadline a request still waits for the coordinator's answer. After that, it fails. */
 const GRACE_MS = 250;
 
 export class Tickets {
   readonly #open = new Map<number, Ticket>();
   #last: number;
 
-  /**
-   * @param first the number before that of the first request. It is random, so that a late answer to a request from
-   * before a restart does not match a new request
-   */
-  constructor(first: number) {
-    this.#last = first;
+  /** Request numbers begin at a random value, so that a late answer from before a restart matches no new request. */
+  constructor(random: Pick<Random, "integer">) {
+    this.#last = random.integer(2 ** 31) * 2 ** 20;
   }
 
-  /** Add a request. Returns the number for the coordinator. */
+  /** Add a request. Returns its number, which the coordinator's answer will contain. */
   open(ticket: Ticket): number {
     this.#open.set(++this.#last, ticket);
     return this.#last;
   }
 
-  /** Remove a request that the coordinator did not take. */
-  cancel(number: number): void {
-    this.#open.delete(number);
-  }
-
-  /** Pass an outcome to the session that waits for it. */
+  /** Pass the outcome of a request to its `waiter`. */
   answer(number: number, outcome: GetOutcome | PutOutcome): void {
     const ticket = this.#open.get(number);
     if (!ticket) return;
@@ -58,7 +46,15 @@ export class Tickets {
     ticket.waiter.answer(ticket, outcome);
   }
 
-  /** Answer all requests, because the coordinator has crashed and lost them. */
+  /** Fail a request that the coordinator did not accept. The request has certainly changed nothing. */
+  refuse(number: number, result: TellResult): void {
+    const [code, message] = result === "overloaded"
+      ? ["overloaded", "this node has too many requests; try again"] as const
+      : ["unavailable", "the coordinator of this node is restarting; try again"] as const;
+    this.answer(number, { ok: false, code, message, definite: true });
+  }
+
+  /** Fail all requests, because the coordinator has crashed and lost them. */
   abandon(): void {
     for (const [number, { isWrite }] of this.#open) {
       const message = "the coordinator of this node crashed during the request";
@@ -66,7 +62,7 @@ export class Tickets {
     }
   }
 
-  /** Answer all requests whose deadline has passed. */
+  /** Fail all requests whose deadline has passed. */
   sweep(now: number): void {
     for (const [number, { deadline, isWrite }] of this.#open) {
       if (deadline + GRACE_MS > now) continue;

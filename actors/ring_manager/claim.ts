@@ -9,7 +9,7 @@
  *
  * Most descendants of Dynamo give each partition to the least loaded member that fits. But at the end, the least loaded
  * members may not fit: they own the last partitions already, or their zone has enough owners of these partitions. Every
- * fix for this makes the result less even, moves more copies or takes more time (riak_core's claim had three versions).
+ * fix for this makes the result less even, moves more copies or takes more time.
  *
  * Here, the assignment is a minimum-cost flow (`flow.ts`). From the source, k units flow into every partition, each
  * through a zone to a member of this zone, and on to the sink. The member then owns the partition. The rules become
@@ -22,9 +22,9 @@
  *
  * A greedy algorithm decides how many partitions rule 3 gives to each member. Each partition goes to the member with
  * the lowest value of (2c + 1) / weight, where c is the number of partitions that it has so far. This minimises the sum
- * of c^2 / weight (Federgruen and Groenevelt, "The Greedy Procedure for Resource Allocation Problems", 1986), and is
- * Webster's method of sharing seats among parties. If several members have the same value at the end, the flow chooses
- * among them, so that fewer copies move. This is why each member has a `least` and a `most`.
+ * of c^2 / weight (Federgruen and Groenevelt, "The Greedy Procedure for Resource Allocation Problems", 1986). If
+ * several members have the same value at the end, the flow chooses among them, so that fewer copies move. This is why
+ * each member has a `least` and a `most`.
  *
  * The owners of one partition are ordered by a hash of member and partition (Thaler and Ravishankar, "Using Name-Based
  * Mappings to Increase Hit Rates", 1998). So every member comes first equally often.
@@ -57,7 +57,7 @@ type Range = { readonly least: number; readonly most: number };
 /** The owners of every partition, in preference order, as indexes into `members`. Equal input gives equal output. */
 export function claim(input: ClaimInput): number[][] {
   const { members } = input;
-  if (members.length === 0) throw new RangeError("claim: no members");
+  if (members.length === 0) throw new RangeError("cannot assign partitions: there are no members");
   const copies = Math.min(input.n, members.length);
   const zones = [...Map.groupBy(members.keys(), (index) => members[index]!.zone).values()];
   const spread = spreadOver(zones.map((zone) => zone.length), copies);
@@ -68,8 +68,8 @@ export function claim(input: ClaimInput): number[][] {
 }
 
 /**
- * How many owners of one partition each zone may have. Owners are dealt to the zones in rounds: in each round, every
- * zone that has a member left gets one more. Only the last round may be incomplete.
+ * How many owners of one partition each zone may have. Owners are assigned in rounds: in each round, every zone that
+ * has a member left gets one more owner. Only the last round may be incomplete.
  */
 function spreadOver(sizes: readonly number[], copies: number): Range[] {
   let rounds = 0;
@@ -78,7 +78,7 @@ function spreadOver(sizes: readonly number[], copies: number): Range[] {
     rounds++;
     dealt += sizes.filter((size) => size >= rounds).length;
   }
-  // If the last round is complete, every zone must have exactly `most` owners.
+  // If the last round is complete, each zone has exactly `most` owners. Otherwise, a zone may have one owner fewer.
   const play = dealt === copies ? 0 : 1;
   return sizes.map((size) => ({ least: Math.min(size, rounds - play), most: Math.min(size, rounds) }));
 }
@@ -86,12 +86,12 @@ function spreadOver(sizes: readonly number[], copies: number): Range[] {
 /** How many partitions each member may own, and how many owners of one partition each zone may have. */
 type Shares = { readonly members: readonly Range[]; readonly spread: readonly Range[] };
 
-/** The price of one more partition for a member that has `count` partitions. */
+/** The member with the lowest value gets the next partition. `count` is how many partitions the member has so far. */
 function price(count: number, { weight }: Member): number {
   return (2 * count + 1) / weight;
 }
 
-/** How many partitions each member gets from the greedy algorithm (rule 3). */
+/** Decides how many partitions each member gets, in proportion to the weights: the greedy algorithm above. */
 function shareOut(
   input: ClaimInput,
   copies: number,
@@ -101,7 +101,7 @@ function shareOut(
   const { members, partitions } = input;
   const counts = new Array<number>(members.length).fill(0);
   const totals = new Array<number>(zones.length).fill(0);
-  // The number of copies that are left after every zone has got its `least` for each partition.
+  // How many copies are left after each zone has got its minimum (`least`) of every partition.
   let spare = partitions * (copies - spread.reduce((sum, { least }) => sum + least, 0));
   for (let left = partitions * copies; left > 0; left--) {
     let best = -1;
@@ -126,14 +126,13 @@ function shareOut(
 /**
  * How many partitions each member may have, so that the assignment is as even as `counts`.
  *
- * The lowest price of one more partition, among all zones that can take one more, is called the going price. (It is the
- * Lagrange multiplier of the constraint that all partitions are handed out.) If several members would pay it, it does
- * not matter which of them get the last partitions. So a member may have one partition fewer than in `counts` if it
- * paid the going price for its last one, and one more if the next one would cost it the going price.
+ * The greedy algorithm gives each partition to the member with the lowest `price`. At the end, several members may have
+ * the same price, called `going`, and any of them may get the last partitions. So a member may have one partition fewer
+ * than in `counts` if it got its last one at this price, and one more if its next one would have this price.
  *
- * In a zone that already has its `most`, the price may be lower, and the zone always gets its `most`. In a zone that
- * has only its `least`, the price may be higher, and the zone always gets its `least`. In both cases, the price in the
- * zone replaces the going price for its members.
+ * A zone that has its maximum (`most`) gets no more partitions, even if its next one would have a price below `going`.
+ * A zone that has only its minimum (`least`) keeps them all, even if it got its last one at a price above `going`. In
+ * both cases, the members of the zone use this other price instead of `going`.
  */
 function rangesAround(
   { members, partitions }: ClaimInput,
@@ -141,7 +140,7 @@ function rangesAround(
   zones: readonly number[][],
   spread: readonly Range[],
 ): Shares {
-  // `last` is the price that a member has paid for its last partition. `next` is what it would pay for one more.
+  // `last` is the `price` of the last partition that a member got, and `next` that of one more partition.
   const last = (member: number) =>
     counts[member] === 0 ? -Infinity : price(counts[member]! - 1, members[member]!);
   const next = (member: number) =>
@@ -173,7 +172,7 @@ function rangesAround(
   return { members: ranges, spread: fixed };
 }
 
-/** Assigns owners to partitions by the flow, in no particular order. */
+/** Assigns owners to partitions with a minimum-cost flow. The owners of a partition are in no particular order. */
 function assign(input: ClaimInput, copies: number, zones: readonly number[][], shares: Shares): number[][] {
   const { members, partitions, previous } = input;
   const hadOwned = (partition: number, { id }: Member) =>
@@ -185,7 +184,7 @@ function assign(input: ClaimInput, copies: number, zones: readonly number[][], s
     firstPartition + stride * partitions,
     2 * members.length + partitions * (1 + 2 * zones.length + members.length),
   );
-  // One unit of flow above a `least` costs more than all moves together. So every `least` is reached first.
+  // Exceeding a minimum (`least`) by one costs more than moving all copies. So every minimum is reached first.
   const above = 1 + partitions * copies;
   const between = (from: number, to: number, { least, most }: Range) => {
     if (least > 0) flow.arc(from, to, least, 0);
@@ -204,7 +203,7 @@ function assign(input: ClaimInput, copies: number, zones: readonly number[][], s
       }
     });
   }
-  if (flow.send(source, sink) !== partitions * copies) throw new Error("claim: no assignment");
+  if (flow.send(source, sink) !== partitions * copies) throw new Error("a partition has too few owners");
   const owners: number[][] = Array.from({ length: partitions }, () => []);
   for (const { partition, member, arc } of arcs) if (flow.carried(arc) === 1) owners[partition]!.push(member);
   return owners;

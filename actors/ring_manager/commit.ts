@@ -4,24 +4,24 @@
  * The problem: two operators may change the membership at the same time, while messages are lost and nodes restart.
  * Every node must end with the same ring for every epoch. Otherwise two sets of nodes would own the same partition.
  *
- * The naive attempts: gossip the new ring, and let the later time stamp win, as riak_core did for years. Then both
- * rings are in use for a while, and acknowledged writes may be lost. Or ask a majority for consent first. But if the
- * proposer crashes, the next one cannot find out whether the change was accepted.
+ * The naive attempts: gossip the new ring, and let the later time stamp win. Then both rings are in use for a while,
+ * and acknowledged writes may be lost. Or ask a majority for consent first. But if the proposer crashes, the next one
+ * cannot find out whether the change was accepted.
  *
  * The idea: each epoch is decided by one instance of single-decree Paxos (Lamport, "Paxos Made Simple", 2001, section
  * 2.2). The members of ring e vote on ring e + 1:
  *
  * 1. The proposer asks all members to promise that they ignore ballots below its own. Each promise also tells which
  *    ring that member has accepted already. So a majority of promises reveals every ring that may have been chosen. If
- *    there is one, the proposer must propose that ring. Otherwise it may propose its own.
+ *    there are any, the proposer must propose the one with the highest ballot. Otherwise it may propose its own.
  * 2. The proposer asks all members to accept the ring. A ring is chosen for ever when a majority has accepted it in one
  *    ballot.
  *
  * A proposer whose ring was not chosen makes a new plan from the ring that won. A member saves its {@link Acceptor} on
  * disk before it replies. A ballot contains 16 random bytes, so no ballot is used twice, even if a proposer crashes.
  *
- * When a member leaves, a majority of the remaining members must promise when the change begins, and must at least
- * answer when it ends. Otherwise the cluster might never agree on a ring again.
+ * When a member leaves, a majority of the remaining members must promise in the vote that begins the change. In the
+ * vote that ends it, they must answer, but need not promise. Otherwise the cluster might never agree on a ring again.
  *
  * # Joins without data
  *
@@ -30,9 +30,9 @@
  * client writes until it has learned the next ring.
  *
  * A member must not accept client writes again just because a timeout has passed: another proposer may still complete
- * the join, and reads under the new ring would miss these writes. So a member that has refused writes for too long
- * starts a vote itself, and proposes the {@link unchanged} ring. Either that ring is chosen, and the join has failed
- * for good, or the vote completes the join. In both cases there is a new ring, and all members accept writes again.
+ * the join, and reads under the new ring would miss the writes that this member accepted. So a member that has refused
+ * writes for too long starts a vote itself, and proposes the {@link unchanged} ring. Whether that ring is chosen or the
+ * vote completes the join, there is a new ring, and all members accept writes again.
  *
  * If the cluster holds data, partitions must move, by a sequence of rings without fences: see `moves.ts`.
  */
@@ -43,25 +43,25 @@ import type { Random } from "../runtime/environment.ts";
 import type { Ring } from "./ring.ts";
 import { decodeRing, encodeRing, sameRing } from "./ring_codec.ts";
 
-/** Identifies one attempt to get a ring chosen. The higher round wins, and then the higher `proposal`. */
+/** Identifies one attempt to get a ring chosen. Ballots are ordered by `round`, and then by `proposal`. */
 export interface Ballot {
   readonly round: number;
   /** 16 random bytes, as hex. */
   readonly proposal: string;
 }
 
-/** A member's state in the vote on the ring that follows `ring`. */
+/** A member's state in the vote on the ring that follows its current ring. */
 export interface Acceptor {
   readonly ring: Ring;
-  /** The member refuses all lower ballots. */
+  /** The highest ballot that the member has promised to vote in. It refuses all lower ones. */
   readonly promised: Ballot | null;
   /** The last ring that this member accepted, and its ballot. */
   readonly accepted: { readonly ballot: Ballot; readonly ring: Ring } | null;
-  /** The ballot for which this member refuses client writes. */
+  /** The ballot that makes this member refuse client writes; null if it accepts them. */
   readonly fenced: Ballot | null;
 }
 
-/** Phase 1: asks a member for a promise. Messages contain rings in the binary form of `ring_codec.ts`. */
+/** Phase 1 of the vote: asks a member to ignore lower ballots. `ring_codec.ts` encodes the rings in all messages. */
 export interface PrepareRequest {
   readonly ballot: Ballot;
   /** The proposer's current ring. A member with an older ring adopts it first. */
@@ -70,7 +70,7 @@ export interface PrepareRequest {
   readonly fence: boolean;
 }
 
-/** Phase 2: asks a member to accept a ring. */
+/** Phase 2 of the vote: asks a member to accept a ring. */
 export interface AcceptRequest {
   readonly ballot: Ballot;
   readonly ring: Uint8Array;
@@ -96,7 +96,7 @@ export type PrepareReply =
 
 export type AcceptReply = { readonly kind: "accepted"; readonly ballot: Ballot } | NoVote;
 
-/** Null is lower than any ballot. */
+/** Returns a negative number if `a` is lower than `b`. Null is lower than any ballot. */
 export function compareBallots(a: Ballot | null, b: Ballot | null): number {
   if (a === null || b === null) return (a === null ? 0 : 1) - (b === null ? 0 : 1);
   if (a.round !== b.round) return a.round - b.round;
@@ -113,7 +113,7 @@ export function majority(ring: Ring): number {
   return Math.floor(ring.members.length / 2) + 1;
 }
 
-/** The members that remain if `next` removes a member, or marks one as leaving for the first time. */
+/** If `next` removes a member, or marks one as leaving for the first time, returns the remaining members; else null. */
 export function leftBy(ring: Ring, next: Ring): NodeId[] | null {
   const ids = next.members.map(({ id }) => id);
   if (ids.length < ring.members.length) return ids;
@@ -126,7 +126,7 @@ export function acceptorOf(ring: Ring): Acceptor {
   return { ring, promised: null, accepted: null, fenced: null };
 }
 
-/** The state of a member that has got a ring. Only a newer ring of the same cluster changes it. */
+/** The new state of a member that receives a ring. Only a newer ring of the same cluster changes the state. */
 export function learnRing(acceptor: Acceptor, ring: Ring): Acceptor {
   return ring.epoch > acceptor.ring.epoch && isSameCluster(acceptor.ring, ring) ? acceptorOf(ring) : acceptor;
 }
@@ -141,12 +141,12 @@ export function isSameCluster(a: Ring, b: Ring): boolean {
     a.partitions === b.partitions;
 }
 
-/** The new state must be durable before the reply is sent. It is the same object as before if nothing has changed. */
+/** A member's new state, and its reply. If the state has changed, it must be durable before the reply is sent. */
 export type Voted<R> = { readonly acceptor: Acceptor; readonly reply: R };
 
 /**
- * Handles phase 1 at member `self`. With a `fence`, the caller makes the member refuse client writes before it
- * determines `holdsData`, and as long as `fenced` in the new state is not null.
+ * Handles phase 1 of the vote at member `self`. If the request has a `fence`, the caller must block client writes
+ * before it checks whether the member holds data. Writes stay blocked as long as `fenced` in the new state is not null.
  */
 export function onPrepare(
   acceptor: Acceptor,

@@ -1,4 +1,4 @@
-/** The form in which the journal stores a member's vote, and the shapes of the messages of a vote. */
+/** How a node's journal stores the node's vote on the next ring, and which fields the messages of a vote have. */
 
 import { LIMITS } from "../runtime/limits.ts";
 import { decodeMsgpack, encodeMsgpack, MsgpackError } from "../runtime/msgpack.ts";
@@ -38,7 +38,7 @@ export const acceptReply: Shape<AcceptReply> = tagged("kind", { accepted: { ball
 
 const stored = record({ ring: ringBytes, promised: nullable(ballot), accepted, fenced: nullable(ballot) });
 
-/** The journal adds a checksum. */
+/** Encodes a member's vote for the journal, which adds a checksum. */
 export function encodeAcceptor({ ring, promised, accepted, fenced }: Acceptor): Uint8Array {
   const vote = accepted && { ballot: accepted.ballot, ring: encodeRing(accepted.ring) };
   return encodeMsgpack({ ring: encodeRing(ring), promised, accepted: vote, fenced });
@@ -48,7 +48,7 @@ export type DecodedAcceptor =
   | { readonly ok: true; readonly acceptor: Acceptor }
   | { readonly ok: false; readonly message: string };
 
-/** Never throws, whatever the bytes are. */
+/** Decodes a member's vote. If the bytes are damaged, `ok` is false; the function never throws. */
 export function decodeAcceptor(bytes: Uint8Array): DecodedAcceptor {
   try {
     const { ring, promised, accepted, fenced } = shape(stored, decodeMsgpack(bytes));
@@ -64,6 +64,6 @@ export function decodeAcceptor(bytes: Uint8Array): DecodedAcceptor {
 
 function soundRing(bytes: Uint8Array): Ring {
   const decoded = decodeRing(bytes);
-  if (!decoded.ok) throw new ShapeError("ring", decoded.message, bytes);
+  if (!decoded.ok) throw new ShapeError("ring", `a valid ring (${decoded.message})`, bytes);
   return decoded.ring;
 }

@@ -78,7 +78,7 @@ Deno.test("commit: a member takes over the newer ring of a proposal, and answers
   );
 });
 
-Deno.test("commit: rings of one cluster have the same id, name, number of replicas and partitions", () => {
+Deno.test("commit: two rings belong to one cluster only if they have the same id, name, number of replicas and of partitions", () => {
   assert(isSameCluster(RING, { ...RING, epoch: 9, members: [] }));
   for (const other of [{ clusterId: id(7) }, { cluster: "d" }, { n: 3 }, { partitions: 4 }]) {
     const stranger = { ...RING, epoch: 9, ...other };
@@ -87,7 +87,7 @@ Deno.test("commit: rings of one cluster have the same id, name, number of replic
   }
 });
 
-Deno.test("commit: during a join vote, members without data refuse writes, and members with data do not", () => {
+Deno.test("commit: during the vote on a join, a member refuses writes if it has no data, and accepts them if it has data", () => {
   const fence = (holdsData: boolean) => onPrepare(acceptorOf(RING), SELF, prepare(1, RING, true), holdsData);
   assertEquals([fence(false).acceptor.fenced, fence(true).acceptor.fenced], [ballot(1), null]);
   assertEquals(onPrepare(acceptorOf(RING), SELF, prepare(1), false).acceptor.fenced, null);

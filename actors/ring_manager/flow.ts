@@ -3,15 +3,14 @@
  *
  * Every node of the network has a potential. An arc is tight if its cost is exactly the difference between the
  * potentials of its two ends. Flow is sent only along tight arcs, so it always has the lowest cost for its amount. When
- * no more flow can be sent, the potentials of all nodes that the source cannot reach are raised, by just enough to make
- * one more arc tight. This is fast if there are few different costs, because then the potentials are raised only a few
- * times.
+ * no more flow can be sent, the potentials of all nodes that the source cannot reach along tight arcs are raised, by
+ * just enough to make one more arc tight. This is fast if there are few different costs.
  */
 
 /** A network of arcs with capacities and costs. Both are integers of at least 0. */
 export class Flow {
   readonly #nodes: number;
-  /** Index 2i belongs to the i-th arc, and 2i + 1 to its reverse arc. `#room` is the remaining capacity. */
+  /** The node where each arc ends. Index 2i belongs to the i-th arc, and index 2i + 1 to its reverse arc. */
   readonly #to: Int32Array;
   readonly #room: Int32Array;
   readonly #cost: Int32Array;
@@ -73,7 +72,7 @@ export class Flow {
     return total;
   }
 
-  /** Sends up to `most` units from a node to the sink along tight arcs. Returns their number. */
+  /** Sends up to `most` units from a node to the sink, only along tight arcs (defined above). Returns their number. */
   #push(node: number, most: number): number {
     if (node === this.#sink) return most;
     this.#closed[node] = 1;
@@ -95,7 +94,7 @@ export class Flow {
     return sent;
   }
 
-  /** Makes at least one more arc tight. Returns false if no such arc has room: then the flow is complete. */
+  /** Raises potentials until one more arc is tight (defined above). Returns false if no more flow can be sent. */
   #raise(): boolean {
     let step = Infinity;
     for (let node = 0; node < this.#nodes; node++) {

@@ -13,13 +13,13 @@ function send(nodes: number, ...arcs: Arc[]) {
   return { sent, carried: numbers.map((arc) => flow.carried(arc)) };
 }
 
-Deno.test("flow: a single arc is used up to its capacity, whatever it costs", () => {
+Deno.test("minimum-cost flow: a single arc is used up to its capacity, whatever it costs", () => {
   assertEquals(send(2, [0, 1, 3, 0]), { sent: 3, carried: [3] });
   assertEquals(send(2, [0, 1, 3, 5]), { sent: 3, carried: [3] });
   assertEquals(send(3, [0, 1, 3, 5]), { sent: 0, carried: [0] });
 });
 
-Deno.test("flow: two units take the two cheapest of three paths", () => {
+Deno.test("minimum-cost flow: two units take the two cheapest of three paths", () => {
   // Two units must pass node 1, from which three paths continue. The most expensive path is the first or the last.
   for (const costs of [[9, 1, 4], [4, 1, 9], [1, 4, 9]]) {
     const ways = costs.map((cost, i): Arc => [1, 2 + i, 1, cost]);
@@ -29,13 +29,13 @@ Deno.test("flow: two units take the two cheapest of three paths", () => {
   }
 });
 
-Deno.test("flow: a unit is rerouted if that makes room for another one", () => {
+Deno.test("minimum-cost flow: a unit is rerouted if that makes room for another one", () => {
   // The cheapest path for one unit is 0, 1, 2, 3. But two units only fit if neither goes from 1 to 2.
   const arcs: Arc[] = [[0, 1, 1, 0], [0, 2, 1, 2], [1, 2, 1, 0], [1, 3, 1, 2], [2, 3, 1, 0]];
   assertEquals(send(4, ...arcs), { sent: 2, carried: [1, 1, 0, 1, 1] });
 });
 
-Deno.test("flow: cycles and dead ends do not affect the result", () => {
+Deno.test("minimum-cost flow: cycles and dead ends do not affect the result", () => {
   const through: Arc[] = [[0, 1, 4, 0], [1, 2, 5, 0], [2, 4, 1, 0], [1, 4, 2, 1]];
   const [back, away]: Arc[] = [[2, 1, 5, 0], [1, 3, 5, 0]];
   assertEquals(send(5, ...through, back!, away!).sent, 3);

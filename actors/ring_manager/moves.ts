@@ -1,5 +1,5 @@
 /**
- * Moves: how partitions get new owners while clients read and write them. Pure.
+ * Moves: how partitions get new owners while clients read and write them.
  *
  * The problem: two successive rings name different owners for a partition, and nodes learn of the new ring one after
  * the other. A read from the old owners may then miss a write that only the new owners have acknowledged, and the other
@@ -22,30 +22,31 @@
  * have left the state before the current one. An owner refuses requests that use an older ring than its own, if the
  * owners of the partition have changed since. The steps are:
  *
- * - `copying` becomes `settling` when every new owner has a verified copy from **every** old owner, made after that
- *   owner has learned of the change. From then on, an old owner accepts only writes that also go to the new owners. If
- *   the partition gets fewer owners than before, the owners that stay must copy it, too. Otherwise perhaps only one of
- *   them has an acknowledged write.
- * - `settling` ends when every owner of both lists uses the newest ring. Then no coordinator can find R old owners that
- *   still accept requests with an older ring, and the old owners drop their copies.
+ * - `copying` becomes `settling` when every new owner has a verified copy from **every** old owner, made after that old
+ *   owner has learned of the change. An old owner that knows of the change accepts only writes that also go to the new
+ *   owners. If the partition gets fewer owners than before, the owners that stay must also copy it from all old owners.
+ *   Otherwise an acknowledged write may be on only one of them.
+ * - `settling` ends when every old and every new owner uses the newest ring. Then no coordinator can find R old owners
+ *   that still accept requests with an older ring, and the old owners drop their copies.
  *
- * Copying can be cancelled at any moment, because the old owners get every write, too.
+ * Copying can be cancelled at any moment, because the old owners still get every write.
  *
- * A leaving member remains a member until it has given its hints away, too, because a hint may be the only copy of a
- * write (`actors/handoff/handoff.ts`). A member that is `gone` (by force-remove, or by replace if it does not answer)
- * is not copied from, and no change waits for it. But until the moves are over, a write still needs W of all owners in
- * a list.
+ * A leaving member remains a member until it has handed over its partitions and its hints, because a hint may be the
+ * only copy of a write (`actors/handoff/handoff.ts`). Nothing is copied from a member that is `gone` (by force-remove,
+ * or by replace if it does not answer), and no change waits for it. But until the moves are over, a write still needs W
+ * acknowledgements, and a `gone` owner gives none.
  */
 
 import type { NodeId } from "../objects/ids.ts";
+import type { Refusal } from "./protocol.ts";
 import { type Member, type Motion, ownersOf, type Ring, type RingChange } from "./ring.ts";
 
-/** A replica store's report about the change under way. */
+/** A member's report on how far it is with a membership change. */
 export type MoveReport = {
   readonly epoch: number;
-  /** The change that the report is about: see `RingChange`. */
+  /** The membership change that the report is about, identified by the epoch of its first ring. */
   readonly since: number;
-  /** The partitions that this member had to copy for the change, and has verified and durable copies of. */
+  /** The partitions that this member has copied for the change. The copies are complete, verified and durable. */
   readonly ready: ReadonlySet<number>;
   /** Only for the leaving member: whether it has handed over all its partitions and hints. */
   readonly isEmptied?: boolean;
@@ -55,9 +56,8 @@ export type MoveReport = {
 export type MoveReports = ReadonlyMap<NodeId, MoveReport>;
 
 /**
- * The first ring of a change that ends with the owners of `next`. It has the members of both rings, and marks every
- * partition that must move as `copying`. If nothing has to move, neither partitions nor hints, it is the last ring,
- * too.
+ * The first ring of a change that ends with the owners of `next`. It has the members of `ring` and of `next`, and marks
+ * every partition that must move as `copying`. If nothing has to move, it is also the last ring of the change.
  */
 export function beginChange(
   ring: Ring,
@@ -81,10 +81,10 @@ export function beginChange(
   return { ...ring, epoch, members, owners, change: { since: epoch, ...transition, motions } };
 }
 
-/** Decisions that a test can replace to plant a bug. */
+/** Functions that a test can replace to plant a bug. */
 export const MOVES_CORE = { isCopied, isSettled, isEmptied };
 
-/** The ring for the next step that the reports allow; null if no step is possible yet. */
+/** The ring for the next step of the membership change; null if the reports allow no step yet. */
 export function nextRing(ring: Ring, reports: MoveReports, core = MOVES_CORE): Ring | null {
   if (ring.change === null) return null;
   const owners = [...ring.owners];
@@ -115,7 +115,7 @@ function isCopied(ring: Ring, motion: Motion, reports: MoveReports): boolean {
   });
 }
 
-/** Whether all old and new owners that are not gone use this ring or a newer one. */
+/** Whether all old and new owners, except lost members, use this ring or a newer one. */
 function isSettled(ring: Ring, { partition, others }: Motion, reports: MoveReports): boolean {
   return [...ring.owners[partition]!, ...others].every((index) => {
     const { id } = ring.members[index]!;
@@ -123,7 +123,7 @@ function isSettled(ring: Ring, { partition, others }: Motion, reports: MoveRepor
   });
 }
 
-/** Whether no member has to hand over data any more. */
+/** Whether the leaving member has handed over all its data. Also true if it is lost, or if no member leaves. */
 function isEmptied(ring: Ring, reports: MoveReports): boolean {
   const leaving = ring.change?.leaving ?? null;
   if (leaving === null || isGone(ring, leaving)) return true;
@@ -132,15 +132,15 @@ function isEmptied(ring: Ring, reports: MoveReports): boolean {
     report.isEmptied === true;
 }
 
-/** Whether a node stays a member, even if the change under way is completed or cancelled. */
+/** Whether a node stays a member, no matter whether the change under way is completed or cancelled. */
 export function isStaying({ change }: Ring, id: NodeId): boolean {
   return change === null || ![change.joining, change.leaving, ...change.gone].includes(id);
 }
 
 /**
  * The members that must copy a partition before it changes its owners: usually the new owners that do not own it yet.
- * If the partition gets fewer owners, or a new owner is gone, all new owners that are not gone must copy it. If all of
- * them are gone, the partition moves only if all old owners are gone, too.
+ * If the partition gets fewer owners, or a new owner will never come back, all remaining new owners must copy it. If no
+ * new owner will come back, the partition moves only if no old owner will come back.
  */
 export function receiversOf(ring: Ring, motion: Motion): NodeId[] {
   const { partition, phase, others } = motion;
@@ -159,7 +159,7 @@ export function incomingOf(ring: Ring, { partition, phase, others }: Motion): No
   return others.filter((index) => !owners.includes(index)).map((index) => ring.members[index]!.id);
 }
 
-/** Whether a member is leaving and hands over its data. */
+/** Whether a member is leaving, and can still hand over its data. */
 export function isLeaving(ring: Ring, id: NodeId): boolean {
   return ring.change?.leaving === id && !isGone(ring, id);
 }
@@ -170,7 +170,7 @@ export function isGone({ change }: Ring, id: NodeId): boolean {
 
 /**
  * The members from which `node` must copy a partition to have every acknowledged write: all other owners, because a
- * write may be on any W of them. In phase `settling`, the old owners still get every write, too.
+ * write may be on any W of them. In phase `settling`, this includes the old owners.
  */
 export function sourcesOf(ring: Ring, partition: number, node: NodeId): NodeId[] {
   const { owners, others, phase } = ownersOf(ring, partition);
@@ -178,18 +178,15 @@ export function sourcesOf(ring: Ring, partition: number, node: NodeId): NodeId[]
   return [...ids].filter((id) => id !== node && !isGone(ring, id));
 }
 
-export type Cancelled =
-  | { readonly ok: true; readonly next: Ring }
-  | { readonly ok: false; readonly code: "no-change" | "too-late"; readonly message: string };
-
 /**
- * Partitions that are still being copied stay with their old owners. If none has changed its owners yet, a joining node
- * is removed from the ring; otherwise it stays a member. A leaving member stays.
+ * Returns the ring that cancels the change under way. Partitions that are still being copied stay with their old
+ * owners. If no partition has new owners yet, a joining node is removed from the ring; otherwise it stays a member. A
+ * leaving member stays.
  */
-export function cancelChange(ring: Ring): Cancelled {
+export function cancelChange(ring: Ring): { readonly ok: true; readonly next: Ring } | Refusal {
   const { change } = ring;
   if (change === null) return { ok: false, code: "no-change", message: "no membership change is under way" };
-  const tooLate = (why: string): Cancelled => {
+  const tooLate = (why: string): Refusal => {
     return { ok: false, code: "too-late", message: `this change can no longer be cancelled: ${why}` };
   };
   const copies = Math.min(ring.n, ring.members.length);
@@ -212,8 +209,8 @@ export function cancelChange(ring: Ring): Cancelled {
 }
 
 /**
- * Marks a member as gone, so that the change under way no longer waits for it. Returns null if there is nothing to
- * mark. A member that was not leaving should be removed by the next change, because it may lack some of its copies.
+ * Returns a ring that marks a member as lost, so that the membership change no longer waits for it. Returns null if no
+ * change is under way, or if the member is already marked or unknown.
  */
 export function giveUp(ring: Ring, id: NodeId): Ring | null {
   const { change } = ring;

@@ -290,7 +290,7 @@ Deno.test("moves: if the joining member is lost, the remaining owners copy its p
   assert(plan(now, { kind: "force-remove", id: id(3) }).ok);
 });
 
-Deno.test("moves: a partition does not move if all its new owners are lost and an old one is not", () => {
+Deno.test("moves: if all new owners of a partition are lost, it does not move, unless its old owners are lost, too", () => {
   const one = createRing({ clusterId: id(0), cluster: "c", n: 1, partitions: 8, member: member(1) });
   const planned = plan(one, { kind: "join", member: member(2) });
   assert(planned.ok);
@@ -315,7 +315,7 @@ function beginWithFour(change: Change): Ring {
   return planned.begun;
 }
 
-Deno.test("moves: without a membership change there is no next ring, nothing to cancel, and no member to give up", () => {
+Deno.test("moves: without a membership change there is no next ring, nothing to cancel, and no member can be marked as lost", () => {
   const refused = cancelChange(first);
   assertEquals([nextRing(first, reports(first, () => true)), giveUp(first, id(1))], [null, null]);
   assertEquals(refused.ok || refused.code, "no-change");

@@ -7,6 +7,7 @@ import type { NodeId } from "../objects/ids.ts";
 import { LIMITS } from "../runtime/limits.ts";
 import { claim, type Ownership } from "./claim.ts";
 import { beginChange } from "./moves.ts";
+import type { Refusal } from "./protocol.ts";
 import { checkMember, type Member, type Ring } from "./ring.ts";
 
 export type Change =
@@ -31,16 +32,6 @@ export type Violation =
   /** There are several zones, but fewer than replicas. So some replicas of a partition share a zone. */
   | { readonly code: "too-few-zones"; readonly zones: number; readonly n: number };
 
-export type PlanRefusal =
-  | "already-member"
-  | "not-a-member"
-  | "was-removed"
-  | "address-taken"
-  | "last-member"
-  | "bad-member"
-  | "too-large"
-  | "change-under-way";
-
 export type Plan =
   | {
     readonly ok: true;
@@ -49,9 +40,9 @@ export type Plan =
     readonly moves: readonly Move[];
     readonly violations: readonly Violation[];
   }
-  | { readonly ok: false; readonly code: PlanRefusal; readonly message: string };
+  | Refusal;
 
-/** `addressOf` returns the current address of a member. */
+/** Plans a membership change, or says why it is refused. `addressOf` returns the current address of a member. */
 export function plan(
   ring: Ring,
   change: Change,
@@ -68,7 +59,7 @@ export function plan(
     const cells = `${members.length} members times ${ring.partitions} partitions`;
     return refused("too-large", `${cells} is more than ${LIMITS.claimCells}`);
   }
-  // A new member that replaces another one gets most of its partitions, because it counts as their previous owner.
+  // A replacement counts as the previous owner of the old member's partitions, so it gets most of them.
   const before = joining === null || leaving === null
     ? ring.members
     : ring.members.map((member) => member.id === leaving ? joining : member);
@@ -93,7 +84,7 @@ export function movesBetween(before: Ownership, after: Ownership): Move[] {
   });
 }
 
-function refuse(ring: Ring, change: Change, addressOf: (member: Member) => string): Plan | null {
+function refuse(ring: Ring, change: Change, addressOf: (member: Member) => string): Refusal | null {
   if (ring.change !== null) {
     const message = "another membership change is under way; wait for its end, or cancel it";
     return refused("change-under-way", message);
@@ -128,7 +119,7 @@ function refuse(ring: Ring, change: Change, addressOf: (member: Member) => strin
   return null;
 }
 
-function refused(code: PlanRefusal, message: string): Plan {
+function refused(code: string, message: string): Refusal {
   return { ok: false, code, message };
 }
 

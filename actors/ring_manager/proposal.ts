@@ -23,7 +23,7 @@ export interface ProposalInput {
   readonly ring: Ring;
   /** The proposed next ring. `unchanged(ring)` ends a vote that another proposer left unfinished. */
   readonly next: Ring;
-  /** Whether every member must promise, and none may hold data. */
+  /** Whether the ring may be proposed only if all members agree and none holds data: see `commit.ts`. */
   readonly fence: boolean;
   /** Higher than every ballot that the proposer knows. */
   readonly ballot: Ballot;
@@ -33,37 +33,37 @@ export type ProposalOutcome =
   | { readonly kind: "committed" }
   /** Another ring was chosen. Make a new plan from that ring. */
   | { readonly kind: "superseded" }
-  /** A member has promised a higher ballot. Try again after a random delay. `next` may still be chosen. */
+  /** A member has agreed to a higher ballot. Try again after a random delay. The proposed ring may still be chosen. */
   | { readonly kind: "outbid"; readonly promised: Ballot }
   | { readonly kind: "holds-data"; readonly member: NodeId }
-  /** Too few members promised in phase 1 (with `fence`, all must). `next` was not proposed. */
+  /** Too few members agreed in phase 1, so the proposer did not ask them to accept its ring in phase 2. */
   | { readonly kind: "unreachable"; readonly missing: readonly NodeId[] }
-  /** Too few members accepted in phase 2. `next` may have been chosen, or may still be. */
+  /** Too few members are known to have accepted the ring in phase 2. It may be chosen all the same, now or later. */
   | { readonly kind: "in-doubt"; readonly missing: readonly NodeId[] };
 
 /** The proposer's next step after a reply. */
 export type Step =
   | { readonly kind: "wait" }
   | { readonly kind: "accept"; readonly request: AcceptRequest }
-  /** The ballot is over. `learn` is a chosen ring for this node and all members. */
+  /** The ballot is over. `learn`: a chosen ring that all members must adopt; null if none is known. */
   | { readonly kind: "done"; readonly outcome: ProposalOutcome; readonly learn: Ring | null };
 
 const WAIT: Step = { kind: "wait" };
 
-/** One ballot. Replies can come in any order, and more than once. */
+/** The proposer's state in one ballot. Replies can arrive in any order, and more than once. */
 export class Proposal {
   /** The request of phase 1, for every member, including the proposer. */
   readonly request: PrepareRequest;
   readonly #members: ReadonlySet<NodeId>;
-  /** The members that have promised, and whether each of them holds data. */
+  /** The members that have agreed to this ballot in phase 1, and whether each of them holds data. */
   readonly #promises = new Map<NodeId, boolean>();
   readonly #accepted = new Set<NodeId>();
   /** The members that answered, but do not vote. */
   readonly #abstained = new Set<NodeId>();
-  /** The ring that members have accepted in the highest earlier ballot. */
+  /** The ring that members have accepted in the highest earlier ballot. It must be proposed instead of `input.next`. */
   #pending: { readonly ballot: Ballot; readonly ring: Ring } | null = null;
   #value: Ring | null = null;
-  /** The outcome, if phase 1 has already decided it. */
+  /** Why the proposed ring was given up after phase 1; null if it was not. Phase 2 then only unblocks client writes. */
   #verdict: ProposalOutcome | null = null;
   #isOver = false;
 
@@ -72,7 +72,7 @@ export class Proposal {
     this.request = { ballot: input.ballot, ring: encodeRing(input.ring), fence: input.fence };
   }
 
-  /** The members that have not yet agreed in the current phase. */
+  /** The members that have not yet agreed in the current phase of the vote. */
   get missing(): NodeId[] {
     const answered = this.#value === null ? this.#promises : this.#accepted;
     return [...this.#members].filter((id) => !answered.has(id));
@@ -92,7 +92,7 @@ export class Proposal {
     if (compareBallots(reply.ballot, this.input.ballot) !== 0) return WAIT;
     if (reply.accepted !== null && compareBallots(reply.accepted.ballot, this.#pending?.ballot ?? null) > 0) {
       const decoded = decodeRing(reply.accepted.ring);
-      // The promise does not count, because the accepted ring is unreadable.
+      // Ignore this promise, because the ring in it is unreadable.
       if (!decoded.ok) return WAIT;
       this.#pending = { ballot: reply.accepted.ballot, ring: decoded.ring };
     }
@@ -128,8 +128,8 @@ export class Proposal {
   }
 
   /**
-   * Whether a majority of the members that remain after this change can vote. Members that have promised count, and so
-   * do new members. If the change has already begun, members that answered without voting count, too.
+   * Whether a majority of the members that remain after this change can vote on later rings. A member counts if it
+   * agrees to this ballot; once the change has begun, any answer from it is enough. New members always count.
    */
   #leavesMajority(): boolean {
     const { ring, next } = this.input;
@@ -140,7 +140,7 @@ export class Proposal {
     return left.filter(isThere).length > left.length / 2;
   }
 
-  /** Ends the vote. Members that refuse writes because of it accept them again with an {@link unchanged} ring. */
+  /** Gives up the proposed ring. If client writes are blocked, proposes an {@link unchanged} ring to unblock them. */
   #abandon(outcome: ProposalOutcome): Step {
     const { ring, fence } = this.input;
     const allHoldData = this.missing.length === 0 && [...this.#promises.values()].every(Boolean);

@@ -140,7 +140,7 @@ Deno.test("proposal: a departure needs promises of most of the remaining members
   assertEquals(proposal.onPrepareReply(id(2), { kind: "refused", message: "no vote" }).kind, "accept");
 });
 
-Deno.test("proposal: a node that replaces a member counts as one promise, although it cannot vote yet", () => {
+Deno.test("proposal: the node that replaces a member counts as able to vote, although it has not promised anything", () => {
   const next = begun(RING, { kind: "replace", id: id(3), member: member(4) });
   assertEquals(promises(proposalOf({ next }), 1, 3).kind, "accept");
   const gone = begun(RING, { kind: "force-remove", id: id(3) });

@@ -3,7 +3,7 @@ import type { AcceptReply, AcceptRequest, PrepareReply, PrepareRequest } from ".
 import type { Ring } from "./ring.ts";
 import type { RingDigest } from "./ring_codec.ts";
 
-/** A refusal. Programs can rely on the codes: `has-data`, `already-joined`, `mismatch`, `removed`, and others. */
+/** A refused request. Programs may depend on its `code`, for example `has-data`, `already-joined` or `removed`. */
 export type Refusal = { readonly ok: false; readonly code: string; readonly message: string };
 
 export interface CurrentRing {
@@ -12,22 +12,22 @@ export interface CurrentRing {
   readonly isFenced: boolean;
 }
 
-/** Rings are in the binary form of `ring_codec.ts`. */
+/** The messages of the ring manager. The rings in them are encoded by `ring_codec.ts`. */
 export type RingManagerProtocol = {
   current: [Record<never, never>, CurrentRing];
-  /** Send this node's ring to a member that seems to have an older one. Local only. */
+  /** Send this node's ring to a member that seems to have an older one. Sent only by this node. */
   teach: [{ node: NodeId }, void];
   /** Adopt a ring, if it is a valid, newer ring of the same cluster. */
   learn: [{ ring: Uint8Array }, void];
   prepare: [PrepareRequest, PrepareReply];
   accept: [AcceptRequest, AcceptReply];
-  /** Returns the ring of this member, and whether the member votes on the next ring. */
+  /** Return the epoch and the checksum of this member's ring, and whether the member may vote on the next ring. */
   voter: [Record<never, never>, RingDigest & { readonly votes: boolean }];
-  /** Let this member vote again, if it still has this ring: see `actors/operator/restore_votes.ts`. */
+  /** Let this member vote again, if its ring has this epoch and checksum: see `actors/operator/restore_votes.ts`. */
   restoreVote: [RingDigest, { readonly ok: boolean }];
-  /** Adopt the ring of the cluster that has admitted this node, which was alone in its own cluster. Local only. */
+  /** Replace this node's ring by the ring of the cluster that it joins. Sent only by this node. */
   install: [{ ring: Uint8Array }, { readonly ok: true } | Refusal];
-  /** Refuse or accept client writes, as the current vote requires. Local only. */
+  /** Make the replica store block or accept client writes, as the vote requires. Sent only by this node. */
   refence: [Record<never, never>, void];
   /** Check whether a vote has blocked client writes for too long. Sent by the actor's own timer. */
   tick: [Record<never, never>, void];

@@ -1,8 +1,7 @@
 /**
- * The ring: which nodes are members, and which members own each partition.
- *
- * The key space is cut into Q equal partitions (Dynamo, section 6.2, strategy 3). A ring is an immutable value with an
- * epoch. It changes only by a vote of the members (`commit.ts`), and gossip spreads it.
+ * The ring: which nodes are members, and which members own each of the Q equal partitions of the key space (Dynamo,
+ * section 6.2, strategy 3). A ring is an immutable value with an epoch. It changes only by a vote of the members
+ * (`commit.ts`), and gossip spreads it.
  */
 
 import type { NodeId } from "../objects/ids.ts";
@@ -19,15 +18,15 @@ export type Member = {
   readonly id: NodeId;
   /** The member's address when it joined, `host:port`. `actors/gossiper/addresses.ts` knows the current one. */
   readonly address: string;
-  /** The replicas of a partition are in different zones if there are enough zones. */
+  /** A zone is a group of machines that may fail together. The replicas of a partition are spread over the zones. */
   readonly zone: string;
   /** The member's share of the partitions, relative to other members. Greater than 0. */
   readonly weight: number;
 };
 
 /**
- * A partition that is moving to new owners; see `moves.ts`. While it is `copying`, the old owners serve reads
- * ({@link Ring.owners}), and `others` are the new owners. While it is `settling`, it is the other way round.
+ * A partition that moves to new owners (`moves.ts`). While `copying`, the old owners serve reads (`Ring.owners`), and
+ * `others` are the new ones. While `settling`, the new owners serve reads, and `others` are the old ones.
  */
 export type Motion = {
   readonly partition: number;
@@ -42,7 +41,7 @@ export type RingChange = {
   readonly joining: NodeId | null;
   /** The member that leaves when all its partitions have moved. */
   readonly leaving: NodeId | null;
-  /** Lost members, sorted. Nothing is copied from them, and the change does not wait for them. */
+  /** Members that will never come back, sorted. Nothing is copied from them, and the change does not wait for them. */
   readonly gone: readonly NodeId[];
   readonly motions: readonly Motion[];
 };
@@ -67,7 +66,7 @@ export type Ring = {
   readonly change: RingChange | null;
 };
 
-export type RingSeed = Pick<Ring, "clusterId" | "cluster" | "n" | "partitions"> & { readonly member: Member };
+type RingSeed = Pick<Ring, "clusterId" | "cluster" | "n" | "partitions"> & { readonly member: Member };
 
 /** Creates the ring of a new cluster. @throws {RangeError} when a value is out of its limits */
 export function createRing({ clusterId, cluster, n, partitions, member }: RingSeed): Ring {
@@ -75,19 +74,19 @@ export function createRing({ clusterId, cluster, n, partitions, member }: RingSe
   const seed = { clusterId, cluster, epoch: 1, n, partitions };
   const ring: Ring = { ...seed, members: [member], owners, removed: [], change: null };
   const fault = checkRing(ring);
-  if (fault !== null) throw new RangeError(`ring: ${fault}`);
+  if (fault !== null) throw new RangeError(`cannot create the ring: ${fault}`);
   return ring;
 }
 
-/** A partition is an equal slice of the 32-bit hash space. Items are in the partition of their key. */
+/** Returns the partition of a key. Items of a key, such as the fields of a Redis hash, are in the same partition. */
 export function partitionOf(key: Uint8Array, partitions: number): number {
   return Math.floor(murmur3(clientKeyOf(key)) * partitions / 0x1_0000_0000);
 }
 
 export interface PartitionOwners {
-  /** Reads ask these members, and a write must reach W of them. */
+  /** A read needs R of these members, and a write needs W of them. */
   readonly owners: readonly Member[];
-  /** While the partition moves, a write must reach W of these members, too: see {@link Motion}. */
+  /** While the partition moves, a write also needs W of these members: see {@link Motion}. */
   readonly others: readonly Member[];
   readonly phase: Motion["phase"] | null;
 }
@@ -107,7 +106,7 @@ export function ownersOf(ring: Ring, partition: number): PartitionOwners {
     placements.set(ring, all);
   }
   const placed = all[partition];
-  if (placed === undefined) throw new RangeError(`ring: no partition ${partition} of ${ring.partitions}`);
+  if (placed === undefined) throw new RangeError(`no partition ${partition}: there are ${ring.partitions}`);
   return placed;
 }
 
@@ -125,7 +124,7 @@ export function effectiveQuorum(ring: Ring, n: number, r: number, w: number): Qu
   return { n: Math.min(n, size), r: Math.min(r, size), w: Math.min(w, size) };
 }
 
-/** Whether there are fewer members than replicas that each key should have. */
+/** Whether there are fewer members than each key should have replicas. */
 export function underReplicated(ring: Ring): boolean {
   return ring.members.length < ring.n;
 }
@@ -162,7 +161,7 @@ export function checkMember(member: Member): string | null {
   return null;
 }
 
-/** The limits of a member's weight. Other weights are probably typing errors. */
+/** The limits of a member's weight. A weight outside them is probably a typing error. */
 const MIN_WEIGHT = 0.001;
 const MAX_WEIGHT = 1000;
 
@@ -171,7 +170,7 @@ function checkMembers({ members, removed }: Ring): string | null {
     const fault = checkMember(member);
     if (fault !== null) return fault;
   }
-  const ids = members.map((member) => member.id);
+  const ids = members.map(({ id }) => id);
   if (!isAscending(ids)) return "members are not sorted by id, or one is listed twice";
   if (removed.length > LIMITS.removedMembers) return `more than ${LIMITS.removedMembers} removed members`;
   if (!removed.every((id) => HEX_ID.test(id))) return "a removed id is not 32 hex digits";
@@ -190,7 +189,7 @@ function checkOwners(ring: Ring): string | null {
   return null;
 }
 
-/** How many owners a partition may have. While a member joins or leaves, two numbers are allowed. */
+/** Returns how many owners a partition may have. While a member joins or leaves, two different numbers are valid. */
 function copiesOf({ n, members, change }: Ring): ReadonlySet<number> {
   const isGrowingOrShrinking = change !== null && (change.joining ?? change.leaving) !== null;
   const least = isGrowingOrShrinking ? members.length - 1 : members.length;

@@ -13,16 +13,15 @@
  * u32  partitions                       u32  CRC-32C of everything before it
  *
  * a list of owners   u8 how many, then u16 each: indexes of members
- * a change           u64 since, 2 x (u8 1 and an id, or u8 0): joining, leaving; u16 members that are gone,
- *                    then each id, ascending; u32 motions, then per motion, ascending: u32 partition,
- *                    u8 phase (0 copying, 1 settling), a list of owners
+ * a change           u64 epoch in which it began; joining and leaving member, each u8 1 and an id, or u8 0; u16 members
+ *                    that never come back, then each id, ascending; u32 partitions that move, then for each, ascending:
+ *                    u32 partition, u8 phase (0 copying, 1 settling), a list of owners (`others` in `ring.ts`)
  * ```
  *
- * Format 1 cannot describe a membership change. Its lists of owners do not begin with their length, because each list
- * has min(n, members) owners. This program reads format 1, but never writes it.
+ * Format 1 cannot describe a membership change. Its lists of owners have no length, because each has min(n, members)
+ * owners. This program reads format 1, but never writes it.
  *
- * The encoding is canonical: each ring has exactly one encoding in format 2. So if valid bytes in format 2 are decoded
- * and encoded again, the result is the same bytes.
+ * The encoding is canonical: each ring has exactly one encoding in format 2.
  */
 
 import { ByteReader, LayoutError } from "../runtime/byte_reader.ts";
@@ -38,7 +37,7 @@ const CHECKSUM_BYTES = 4;
 /** Identifies a ring in gossip: its epoch, and the CRC-32C of its bytes. */
 export type RingDigest = { readonly epoch: number; readonly checksum: number };
 
-/** `newer-format`: a later version wrote the bytes. `unsound`: they do not describe a valid ring. */
+/** `newer-format`: a later version of denamo wrote the bytes. `unsound`: they do not describe a valid ring. */
 export type DecodedRing =
   | { readonly ok: true; readonly ring: Ring }
   | { readonly ok: false; readonly code: "damaged" | "newer-format" | "unsound"; readonly message: string };
@@ -88,7 +87,7 @@ function writeChange(writer: ByteWriter, { since, joining, leaving, gone, motion
   }
 }
 
-/** Never throws, whatever the bytes are. */
+/** Decodes and checks a ring. If the bytes are damaged, `ok` is false; the function never throws. */
 export function decodeRing(bytes: Uint8Array): DecodedRing {
   if (bytes.length < 1 + CHECKSUM_BYTES) return failed("damaged", "too short");
   const body = bytes.subarray(0, bytes.length - CHECKSUM_BYTES);
@@ -106,7 +105,7 @@ export function decodeRing(bytes: Uint8Array): DecodedRing {
 
 const digests = new WeakMap<Ring, RingDigest>();
 
-/** Computed once per ring. */
+/** Returns the epoch and the checksum of a ring. The checksum is computed only once for each ring. */
 export function ringDigest(ring: Ring): RingDigest {
   let digest = digests.get(ring);
   if (digest === undefined) {
@@ -128,7 +127,7 @@ function failed(code: "damaged" | "newer-format" | "unsound", message: string): 
 
 function readRing(reader: ByteReader): Ring {
   const format = reader.u8();
-  if (format !== FORMAT && format !== FORMAT_OF_REST) throw new LayoutError("an unknown format");
+  if (format !== FORMAT && format !== FORMAT_OF_REST) throw new LayoutError(`unknown format ${format}`);
   const clusterId = reader.hex(16);
   const cluster = reader.name();
   const epoch = reader.u64();
@@ -142,7 +141,7 @@ function readRing(reader: ByteReader): Ring {
   }
   const removed = reader.many(reader.u32(), 16, () => reader.hex(16));
   const copies = Math.min(n, members.length);
-  if (copies === 0) throw new LayoutError("no member or no replicas");
+  if (copies === 0) throw new LayoutError("the ring has no members, or N is 0");
   const isOld = format === FORMAT_OF_REST;
   const owners = isOld
     ? reader.many(partitions, 2 * copies, () => reader.many(copies, 2, () => reader.u16()))

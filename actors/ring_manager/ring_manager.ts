@@ -26,28 +26,25 @@ import { isLeaving } from "./moves.ts";
 import type { Ring } from "./ring.ts";
 import { decodeRing, encodeRing, ringDigest } from "./ring_codec.ts";
 
-/** Decisions that a test can replace to plant a bug. */
+/** Functions that a test can replace to plant a bug. */
 export const RING_MANAGER_CORE = { learnRing, onAccept, onPrepare };
-
-/** The type of {@link RING_MANAGER_CORE}. */
-export type RingManagerCore = typeof RING_MANAGER_CORE;
 
 export interface RingManagerOptions {
   readonly node: NodeId;
   load(): Acceptor;
-  /** False if this member's journal may have lost a promise of an earlier vote. */
+  /** False if this member may have forgotten an earlier vote, because its journal was damaged or is an old backup. */
   mayVote(): boolean;
-  /** See `actors/operator/restore_votes.ts`. */
+  /** Lets this member vote again: see `actors/operator/restore_votes.ts`. */
   restoreVote(): Promise<void>;
   /** Resolves when the ring and the vote are durable. */
   save(vote: Uint8Array): Promise<void>;
   /** Called when the ring or the vote has changed, before any other actor of this node learns of a new ring. */
   readonly onCurrent: (current: CurrentRing) => void;
   readonly onRemoved: (wasLeaving: boolean) => void;
-  readonly core: RingManagerCore;
+  readonly core: typeof RING_MANAGER_CORE;
 }
 
-/** After this time, the operator must end a vote that blocks client writes. */
+/** If a vote blocks client writes for longer than this, the actor `operator` of this node tries to end the vote. */
 const FENCE_LEASE_MS = 10_000;
 const TICK_MS = 1_000;
 
@@ -69,12 +66,11 @@ type Inquirer = { inquire: [Record<never, never>, void] };
 
 class RingManager {
   #vote: Acceptor;
-  /** When the vote began to block client writes, or when this node last tried to end the vote. */
+  /** When the vote began to block client writes, or when this node last tried to end it, whichever is later. */
   #fencedAt: number;
   /**
-   * Whether the journal may still write the ring of a cluster that this node could not enter: with a full disk, it
-   * keeps what it has refused. Until the old ring is saved again, the node refuses client writes, because it must stay
-   * empty.
+   * True after this node could not save the ring of a cluster that it was joining. The journal may contain that ring
+   * all the same. So this node refuses client writes, to stay empty, until it has saved its old ring again.
    */
   #isInDoubt = false;
 
@@ -82,8 +78,8 @@ class RingManager {
     this.#vote = options.load();
     this.#fencedAt = context.environment.clock.now();
     options.onCurrent(this.#current());
-    // After a crash, the replica store may still refuse client writes because of a vote that was never saved, and the
-    // other actors may not know the newest ring.
+    // After a crash of this actor, the replica store may still refuse client writes because of a vote that was never
+    // saved, and the other actors may not know the newest ring.
     this.#setFence();
     this.#tellSubscribers();
   }
@@ -170,7 +166,7 @@ class RingManager {
     return { ok: false, code: "has-data", message: "this node has received writes since it asked to join" };
   }
 
-  /** Uses a new ring or vote only when a crash cannot undo it. Returns false if saving fails. */
+  /** Saves a new ring or vote, and uses it only when it is durable. Returns false if it cannot be saved. */
   async #remember(vote: Acceptor): Promise<boolean> {
     if (vote === this.#vote) return true;
     const before = this.#vote;
@@ -208,7 +204,7 @@ class RingManager {
     for (const actor of SUBSCRIBERS) this.context.announce<Subscriber, "ring">(actor, "ring", { ring });
   }
 
-  /** Whether the replica store holds data; null if unknown. If not, it refuses client writes from now on. */
+  /** Makes the replica store refuse client writes if it is empty. Returns whether it holds data; null if unknown. */
   async #raiseFence(): Promise<boolean | null> {
     const store = this.context.ref<ReplicaStoreProtocol>("replica_store");
     const asked = store.ask("fence", { raised: true, ifEmpty: true }, { timeoutMs: 2_000 });

@@ -183,7 +183,7 @@ Deno.test("ring codec: bytes that break a rule of the format are refused with a 
   assertEquals(decodeRing(sealed(...body)), { ok: true, ring });
   const wrong: [at: number, bytes: number[], words: string][] = [
     [0, [0], "unknown format"],
-    [28, [0], "no replicas"],
+    [28, [0], "N is 0"],
     [29, [0xff, 0xff, 0xff, 0xff], "does not fit"],
     [body.length - 1, [2], "2 where 0 or 1"],
     [body.length, [0], "too many"],

@@ -19,7 +19,7 @@ const RETRY_MS = 50;
 /** If a member cannot be reached for this time, it is not asked again in this phase. */
 const REACH_MS = 1_000;
 
-/** Runs one ballot among the members of `input.ring`. It is higher than the ballot `above`. */
+/** Lets all ring members vote once on a proposed next ring. `above`: the ballot that beat the last attempt. */
 export function propose(
   context: VoteContext,
   input: Omit<ProposalInput, "ballot">,
@@ -56,7 +56,7 @@ export function propose(
   return promise;
 }
 
-/** Asks a member again and again, because the connection may be new or broken. Null if it does not reply. */
+/** Repeats a request until the member replies, because messages may be lost. Null if no reply comes in time. */
 function askMember<K extends AskKind<RingManagerProtocol>>(
   { environment: { clock } }: VoteContext,
   manager: Ref<RingManagerProtocol>,

@@ -89,14 +89,14 @@ Deno.test("vote: a member that cannot be reached is given up after one to two se
   await stop();
 });
 
-Deno.test("vote: a member that takes two seconds for each answer still counts", async () => {
+Deno.test("vote: a member that takes two seconds for each answer still takes part in the vote", async () => {
   const { after, stop } = await vote(atOnce, () => 2_000, away);
   assertEquals(await after(3_900), null);
   assertEquals(await after(200), COMMITTED);
   await stop();
 });
 
-Deno.test("vote: the outcome is unknown if too few members answer the second request in time", async () => {
+Deno.test("vote: the outcome is unknown if enough members promise a ballot, but too few accept it in time", async () => {
   const silent: Manner = (question) => question === "prepare" ? 0 : 60_000;
   const { told, after, stop } = await vote(atOnce, silent, silent);
   assertEquals(await after(2_900), null);

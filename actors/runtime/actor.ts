@@ -1,18 +1,12 @@
-/**
- * The types for writing an actor: {@link ActorSpec} describes the actor, and {@link ActorContext} connects a running
- * actor to its node.
- *
- * @module
- */
+/** The types for writing an actor: {@link ActorSpec} describes it, and {@link ActorContext} connects it to its node. */
 
 import type { Environment, Log, Timer } from "./environment.ts";
 import type { Address, Body, Handlers, Kind, Protocol, Ref } from "./protocol.ts";
 import type { Tracer } from "./tracing.ts";
 
 /**
- * Describes how to create an actor. The supervisor calls `start` for the first instance, and again for each
- * restart. The state of the actor lives in the closure of `start`, so a restarted actor has only the state that it
- * reads from disk.
+ * Describes how to create an actor. The supervisor calls `start` again for each restart. The state of the actor lives
+ * in the closure of `start`, so a restarted actor has only the state that it reads from disk.
  */
 export interface ActorSpec<P extends Protocol> {
   /** The actor's name. No other actor of the node may have the same name. */
@@ -20,16 +14,14 @@ export interface ActorSpec<P extends Protocol> {
   /** How many messages may wait in the mailbox. Default `LIMITS.mailbox`. */
   readonly mailboxCapacity?: number;
   /**
-   * Whether the actor takes the next message while the promise of a handler is still pending. Set this for an actor
-   * that has no state of its own and waits for other actors. If the promise of a handler rejects with an
-   * `AskError`, a reentrant actor does not crash: only the sender of the message gets an error. Default false: the
-   * actor handles one message at a time.
+   * Whether the actor takes the next message while the promise of a handler is pending. Set this for an actor that has
+   * no state of its own and waits for other actors. If such a promise rejects with an `AskError`, the actor does not
+   * crash: only the sender of the message gets an error. Default false.
    */
   readonly reentrant?: boolean;
   /**
-   * Create an instance of the actor and return its handlers. While the returned promise is pending, messages wait
-   * in the mailbox, and the supervisor does not start the next child. If this function throws or its promise
-   * rejects, the start has failed.
+   * Create an instance of the actor and return its handlers. While the returned promise is pending, messages wait in
+   * the mailbox, and the supervisor does not start the next actor. If `start` throws or rejects, the start has failed.
    */
   start(context: ActorContext<P>): Handlers<P> | Promise<Handlers<P>>;
 }
@@ -41,10 +33,9 @@ export interface AnyActorSpec extends Omit<ActorSpec<Protocol>, "start"> {
 }
 
 /**
- * Gives one instance of an actor access to everything outside the instance. When the instance stops or crashes, its
- * timers are cancelled, and its asks are rejected with `aborted`. The instance can still send messages to other
- * actors until its `onStop` tasks are done. Later messages are dropped, and `tell` returns `dead`. So a late callback
- * of the old instance cannot affect the restarted actor.
+ * Gives one instance of an actor access to everything outside it. When the instance stops or crashes, its timers are
+ * cancelled, and its asks are rejected with `aborted`. It can still send messages to other actors until its `onStop`
+ * tasks are done. Later messages are dropped, so a late callback cannot affect the restarted actor.
  */
 export interface ActorContext<P extends Protocol> {
   /** A ref to this actor. */
@@ -55,15 +46,9 @@ export interface ActorContext<P extends Protocol> {
   readonly log: Log;
   /** Records the steps of traced requests. */
   readonly tracer: Tracer;
-  /**
-   * Return a ref that sends messages to the actor `to`, with this actor as the sender. If `to` is a string, it is
-   * the name of an actor of this node.
-   */
+  /** Return a ref with which this actor sends messages to `to`: an address, or the name of an actor of this node. */
   ref<Q extends Protocol>(to: string | Address): Ref<Q>;
-  /**
-   * Send this actor a message after `delayMs`, even if its mailbox is full. Cancelling the returned timer prevents
-   * the message.
-   */
+  /** Send this actor a message after `delayMs`, even if its mailbox is full. Cancelling the timer prevents it. */
   after<K extends Kind<P>>(delayMs: number, kind: K, body: Body<P, K>): Timer;
   /**
    * Send a message to an actor of this node, even if its mailbox is full. Use it only for rare messages, such as a

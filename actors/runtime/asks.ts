@@ -5,8 +5,6 @@
  * Every ask ends exactly once: with a reply, a failure, its deadline, its abort signal, or the end of the actor
  * that asked. The numbers begin at a random value and wrap at 2^32. So if the process restarts, a late reply to an
  * old ask is hardly ever mistaken for the reply to a new ask.
- *
- * @module
  */
 
 import type { Clock, Random, Timer } from "./environment.ts";
@@ -23,23 +21,18 @@ export interface Asker {
   fail(code: AskErrorCode): void;
 }
 
-/**
- * A message that this node has sent, and whose sender waits for the reply. The table {@link Asks} keeps it until
- * the wait ends.
- */
+/** An ask of an actor of this node. The table {@link Asks} keeps it until the wait for the reply ends. */
 export class PendingAsk implements Asker {
   /** When the ask times out, on the local monotonic clock. */
   readonly deadline: number;
-  readonly #asks: Asks;
-  readonly #clock: Clock;
   readonly #reply = Promise.withResolvers<unknown>();
   readonly #timer: Timer;
   readonly #signal: AbortSignal | undefined;
 
   /** @param owner the actor instance that waits for the reply; undefined if the sender is not an actor */
   constructor(
-    asks: Asks,
-    clock: Clock,
+    readonly asks: Asks,
+    readonly clock: Clock,
     readonly id: number,
     readonly to: Address,
     readonly kind: string,
@@ -47,8 +40,6 @@ export class PendingAsk implements Asker {
     readonly owner: object | undefined,
   ) {
     this.deadline = clock.now() + timeoutMs;
-    this.#asks = asks;
-    this.#clock = clock;
     this.#timer = clock.after(timeoutMs, () => this.fail("timeout"));
     this.#signal = signal;
     signal?.addEventListener("abort", this.#onAbort);
@@ -59,7 +50,7 @@ export class PendingAsk implements Asker {
   }
 
   waiting(): boolean {
-    return this.#asks.find(this.id) === this && this.#clock.now() < this.deadline;
+    return this.asks.find(this.id) === this && this.clock.now() < this.deadline;
   }
 
   answer(body: unknown): void {
@@ -73,7 +64,7 @@ export class PendingAsk implements Asker {
   readonly #onAbort = (): void => this.fail("aborted");
 
   #end(): boolean {
-    if (!this.#asks.remove(this)) return false;
+    if (!this.asks.remove(this)) return false;
     this.#timer.cancel();
     this.#signal?.removeEventListener("abort", this.#onAbort);
     return true;
@@ -82,20 +73,17 @@ export class PendingAsk implements Asker {
 
 /** A sender on another node that waits for the reply to its message. The reply is sent to that node in an envelope. */
 export class RemoteAsker implements Asker {
-  readonly #question: Envelope;
-  readonly #clock: Clock;
-  readonly #send: (envelope: Envelope) => void;
   #ended = false;
 
-  constructor(question: Envelope, clock: Clock, send: (envelope: Envelope) => void) {
-    this.#question = question;
-    this.#clock = clock;
-    this.#send = send;
-  }
+  constructor(
+    readonly question: Envelope,
+    readonly clock: Clock,
+    readonly send: (envelope: Envelope) => void,
+  ) {}
 
   waiting(): boolean {
-    const { deadline } = this.#question;
-    return !this.#ended && (deadline === undefined || this.#clock.now() < deadline);
+    const { deadline } = this.question;
+    return !this.#ended && (deadline === undefined || this.clock.now() < deadline);
   }
 
   answer(body: unknown): void {
@@ -109,26 +97,18 @@ export class RemoteAsker implements Asker {
   #end(answer: Pick<Envelope, "body" | "failure">): void {
     if (!this.waiting()) return;
     this.#ended = true;
-    const { from, to, ask } = this.#question;
-    if (ask !== undefined) this.#send({ to: from, from: to, kind: "", ask, ...answer });
+    const { from, to, ask } = this.question;
+    if (ask !== undefined) this.send({ to: from, from: to, kind: "", ask, ...answer });
   }
 }
 
 /** The table of all asks of one node: the messages whose senders wait for a reply. */
 export class Asks {
-  readonly #clock: Clock;
-  readonly #limit: number;
   readonly #pending = new Map<number, PendingAsk>();
   #lastId: number;
 
-  /**
-   * @param clock the node's clock
-   * @param random chooses the number of the first ask
-   * @param limit how many asks may wait at the same time
-   */
-  constructor(clock: Clock, random: Random, limit: number = LIMITS.asks) {
-    this.#clock = clock;
-    this.#limit = limit;
+  /** `random` chooses the number of the first ask, and `limit` is how many asks may wait at the same time. */
+  constructor(readonly clock: Clock, random: Random, readonly limit: number = LIMITS.asks) {
     this.#lastId = random.integer(2 ** 32);
   }
 
@@ -136,17 +116,14 @@ export class Asks {
     return this.#pending.size;
   }
 
-  /**
-   * Add an ask to the table. Returns undefined if the table is full. Throws a `RangeError` if the timeout is not a
-   * finite number, because no ask may wait for ever.
-   */
+  /** Add an ask. Returns undefined if the table is full. Throws a `RangeError` if the timeout is not finite. */
   open(to: Address, kind: string, options: AskOptions, owner?: object): PendingAsk | undefined {
     if (!Number.isFinite(options.timeoutMs)) {
       throw new RangeError(`ask "${kind}": timeoutMs must be a finite number, not ${options.timeoutMs}`);
     }
-    if (this.#pending.size >= this.#limit) return undefined;
+    if (this.#pending.size >= this.limit) return undefined;
     do this.#lastId = (this.#lastId + 1) >>> 0; while (this.#pending.has(this.#lastId));
-    const ask = new PendingAsk(this, this.#clock, this.#lastId, to, kind, options, owner);
+    const ask = new PendingAsk(this, this.clock, this.#lastId, to, kind, options, owner);
     this.#pending.set(ask.id, ask);
     return ask;
   }
@@ -160,10 +137,7 @@ export class Asks {
     return this.find(ask.id) === ask && this.#pending.delete(ask.id);
   }
 
-  /**
-   * End the ask that `answer` replies to. Returns false if this ask has already ended, or if the answer does not
-   * come from the actor that was asked.
-   */
+  /** End the ask that `answer` replies to. Returns false if it has already ended, or if the wrong actor replies. */
   settle(answer: Envelope): boolean {
     const ask = answer.ask === undefined ? undefined : this.find(answer.ask);
     if (ask?.to.node !== answer.from.node || ask.to.actor !== answer.from.actor) return false;

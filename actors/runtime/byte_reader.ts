@@ -1,10 +1,6 @@
 /**
- * Reads fields in the order in which {@link module:actors/runtime/byte_writer} wrote them. Numbers are big-endian.
- *
- * Data from peers and disks may be damaged or malicious. So a reader never reads beyond the end of its bytes, even
- * if a length in the data is wrong.
- *
- * @module
+ * Reads fields in the order in which `byte_writer.ts` wrote them. Numbers are big-endian. Data from peers and disks may
+ * be damaged or malicious. So a reader never reads beyond the end of its bytes, even if a length in the data is wrong.
  */
 
 import { decodeUtf8Strict, toHex, u16At, u32At, u64At } from "./bytes.ts";

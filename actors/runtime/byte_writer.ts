@@ -1,8 +1,4 @@
-/**
- * Writes fields one after the other into a buffer that grows. Numbers are big-endian.
- *
- * @module
- */
+/** Writes fields one after the other into a buffer that grows. Numbers are big-endian. */
 
 import { encodeUtf8, putHex, putU16, putU32, putU64 } from "./bytes.ts";
 import { LIMITS } from "./limits.ts";
@@ -10,7 +6,7 @@ import { LIMITS } from "./limits.ts";
 /** Converts floating-point numbers to bytes. One shared view is faster than a new view for each number. */
 const scratch = new DataView(new ArrayBuffer(8));
 
-/** Writes fields into a buffer. {@link module:actors/runtime/byte_reader} has an example. */
+/** Writes fields into a buffer. `byte_reader.ts` has an example. */
 export class ByteWriter {
   protected target: Uint8Array<ArrayBuffer>;
   protected next = 0;
@@ -78,12 +74,14 @@ export class ByteWriter {
   /** Write the length of a text in two bytes, then the text in UTF-8. Throws if the text exceeds `LIMITS.nameBytes`. */
   name(text: string): void {
     const bytes = encodeUtf8(text);
-    if (bytes.length > LIMITS.nameBytes) throw new RangeError(`a name over ${LIMITS.nameBytes} bytes`);
+    if (bytes.length > LIMITS.nameBytes) {
+      throw new RangeError(`a text has ${bytes.length} bytes, but at most ${LIMITS.nameBytes} are allowed`);
+    }
     this.u16(bytes.length);
     this.bytes(bytes);
   }
 
-  /** Reserve the next `sizeBytes` bytes. Returns the position where they begin. This may replace the array `target`. */
+  /** Reserve the next `sizeBytes` bytes. Returns the position where they begin. Enlarges the buffer if needed. */
   protected advance(sizeBytes: number): number {
     if (this.next + sizeBytes > this.target.length) this.grow(sizeBytes);
     const at = this.next;

@@ -1,9 +1,4 @@
-/**
- * Functions for bytes: compare them, join them, convert them to hex or text and back, and read and write
- * big-endian numbers at a position.
- *
- * @module
- */
+/** Functions that compare, join and convert bytes, and that read and write big-endian numbers at a position. */
 
 import { Buffer } from "node:buffer";
 
@@ -11,7 +6,7 @@ const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 const strictDecoder = new TextDecoder("utf-8", { ignoreBOM: true, fatal: true });
 
-/** Whether the language has functions for hex. Node has them since version 25, and the client runs in older ones. */
+/** Whether this runtime can convert hex. Node can since version 25, but the client also runs in older versions. */
 const HAS_HEX = "toHex" in Uint8Array.prototype;
 
 /**
@@ -32,19 +27,7 @@ export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
   return a.length === b.length && Buffer.compare(a, b) === 0; // takes 26 ns for 180 bytes; a loop takes 150 ns
 }
 
-/**
- * Convert bytes to lower-case hex, with two digits for each byte.
- *
- * @example
- * ```ts
- * import { fromHex, toHex } from "./bytes.ts";
- * import { assertEquals } from "@std/assert";
- *
- * assertEquals(toHex(Uint8Array.of(0, 255)), "00ff");
- * assertEquals(fromHex("00FF"), Uint8Array.of(0, 255));
- * assertEquals(fromHex("0g"), null);
- * ```
- */
+/** Convert bytes to lower-case hex, with two digits for each byte. */
 export function toHex(bytes: Uint8Array): string {
   if (HAS_HEX) return bytes.toHex();
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("hex");
@@ -119,6 +102,17 @@ export function putU64(bytes: Uint8Array, at: number, value: number): number {
   return putU32(bytes, at + 4, value);
 }
 
+/** Up to this size, a loop copies bytes faster than `set`. */
+const SHORT_BYTES = 16;
+
+/** Copy `from` to position `at`. Returns the position after the copy. */
+export function putBytes(bytes: Uint8Array, at: number, from: Uint8Array): number {
+  const sizeBytes = from.length;
+  if (sizeBytes > SHORT_BYTES) bytes.set(from, at);
+  else for (let i = 0; i < sizeBytes; i++) bytes[at + i] = from[i]!;
+  return at + sizeBytes;
+}
+
 export function u16At(bytes: Uint8Array, at: number): number {
   return bytes[at]! << 8 | bytes[at + 1]!;
 }
@@ -127,10 +121,7 @@ export function u32At(bytes: Uint8Array, at: number): number {
   return (bytes[at]! << 24 | bytes[at + 1]! << 16 | bytes[at + 2]! << 8 | bytes[at + 3]!) >>> 0;
 }
 
-/**
- * Read an unsigned 64-bit number at position `at`. A number over 2^53 may be rounded, but the result is never less
- * than 2^53. So the caller can recognise numbers that are too large.
- */
+/** Read an unsigned 64-bit number. A number above 2^53 - 1 may be rounded, but the result is then at least 2^53. */
 export function u64At(bytes: Uint8Array, at: number): number {
   return u32At(bytes, at) * 0x1_0000_0000 + u32At(bytes, at + 4);
 }

@@ -1,13 +1,6 @@
 /**
- * The permanent part of an actor: its name and its mailbox.
- *
- * A supervisor may restart an actor many times, and each start creates a new instance. The cell stays the same, so
- * refs stay valid, and messages wait while no instance is running.
- *
- * If a handler returns a plain value, the actor replies with it at once. If a handler returns a promise, the actor
- * waits for the result before it replies.
- *
- * @module
+ * The permanent part of an actor. A supervisor may restart an actor many times, and each start creates a new instance.
+ * The cell stays the same, so refs stay valid, and messages wait while no instance is running.
  */
 
 import type { AnyActorSpec } from "./actor.ts";
@@ -30,8 +23,8 @@ export interface Message {
   readonly body: unknown;
   /** The actor that sent the message. Undefined if the sender is not an actor. */
   readonly from: Address | undefined;
-  /** The sender that waits for the reply. Null if no reply is expected. */
-  readonly asker: Asker | null;
+  /** The sender that waits for the reply. Null or absent if no reply is expected. */
+  readonly asker?: Asker | null;
 }
 
 /** The parts of an actor system that its actors and refs use. */
@@ -47,7 +40,7 @@ export interface Host {
   send(envelope: Envelope): boolean;
 }
 
-/** Figures of an actor since the start of its system. */
+/** Statistics of an actor since its node was started. */
 export interface ActorStats {
   /** The name of the actor. */
   readonly name: string;
@@ -63,16 +56,13 @@ export interface ActorStats {
   readonly expired: number;
 }
 
-/**
- * Maps each kind of message to its handler. Inherited functions are left out, so that no message can call
- * `constructor`.
- */
+/** Maps each kind of message to its handler. Inherited functions are left out: no message may call `constructor`. */
 function handlerTable(handlers: object): ReadonlyMap<string, Handler> {
   const table = new Map<string, Handler>();
   for (const [kind, handler] of Object.entries(handlers)) {
     if (typeof handler === "function") table.set(kind, handler.bind(handlers));
   }
-  if (table.size === 0) throw new TypeError("an actor's start must return an object with its handlers in it");
+  if (table.size === 0) throw new TypeError("the `start` of an actor must return its message handlers");
   return table;
 }
 
@@ -205,7 +195,7 @@ export class Cell implements Child, Runnable {
   }
 
   #handle(instance: Instance, message: Message): void {
-    const { kind, asker } = message;
+    const { kind, asker = null } = message;
     if (asker !== null && !asker.waiting()) {
       this.#expired++;
       return;
@@ -216,11 +206,11 @@ export class Cell implements Child, Runnable {
       asker?.fail("dead");
       return;
     }
-    instance.asker = asker;
+    if (asker !== null) instance.asker = asker;
     try {
       const reply = handler(message.body, message.from);
       if (reply instanceof Promise) this.#await(instance, reply);
-      else this.#finish(instance, reply);
+      else if (asker !== null) this.#finish(instance, reply);
     } catch (error) {
       this.fail(instance, error);
     }
@@ -279,7 +269,7 @@ export class Cell implements Child, Runnable {
   /** Empty the mailbox. Senders that wait for a reply get an error. Other messages are counted as dead letters. */
   #flush(): void {
     for (let message = this.#mailbox.take(); message !== undefined; message = this.#mailbox.take()) {
-      if (message.asker !== null) message.asker.fail(this.#closed ? "dead" : "crashed");
+      if (message.asker) message.asker.fail(this.#closed ? "dead" : "crashed");
       else this.#host.deadLetters.add(this.address, message.kind, this.#closed ? "no-actor" : "crashed");
     }
   }

@@ -1,19 +1,14 @@
 /**
  * A log that writes only a few lines for an event that happens again and again.
  *
- * A node that tries something every second, and fails every second, would write 86,400 lines a day and hide
- * everything else in the log. So a repeated line is only counted. At the end of a period, one line says how often
- * the event happened: `cannot reach peer (again 40 times in 1 min)`. While the event goes on, the periods get
- * longer. If it does not happen for a whole period, the next line is written in full again.
+ * A node that fails at something every second would write 86,400 lines a day and hide everything else in the log. So a
+ * repeated line is only counted. At the end of a period, one line says how often the event happened:
+ * `cannot reach peer (again 40 times in 1 min)`. While the event goes on, the periods get longer. If it does not happen
+ * for a whole period, the next line is written in full again.
  *
  * Lines with the same message may have different fields: for example, one line for each peer that cannot be reached.
- * Each different line is written, but at most {@link MOST_VARIANTS} of them in one period. Without this limit, a
- * message with a field that is different every time could still fill the log.
- *
- * Lines with the fields `audit: "action"` and `outcome: "ok"` record what administrators did. They are always
- * written.
- *
- * @module
+ * Each different line is written, but at most {@link MOST_VARIANTS} of them in one period. Lines with the fields
+ * `audit: "action"` and `outcome: "ok"` record what administrators did. They are always written.
  */
 
 import { createLog, type Level } from "./create_log.ts";
@@ -69,15 +64,12 @@ export class CountedLog implements Log {
   readonly error = this.#log.error;
   /** Returns a log that adds fields to every line. The new log shares its counts with this log. */
   readonly with = this.#log.with;
-  readonly #options: CountedLogOptions;
   /** Maps each message that was logged recently to its count. The message that was logged last is the last entry. */
   readonly #events = new Map<string, Repeated>();
   #timer: Timer | null = null;
   #isClosed = false;
 
-  constructor(options: CountedLogOptions) {
-    this.#options = options;
-  }
+  constructor(readonly options: CountedLogOptions) {}
 
   /** Write the counts so far, and stop counting: from now on every line is written. */
   close(): void {
@@ -89,7 +81,7 @@ export class CountedLog implements Log {
   }
 
   #write(level: Level, message: string, fields: LogFields): void {
-    const { log, isVerbose } = this.#options;
+    const { log, isVerbose } = this.options;
     const mustWrite = this.#isClosed || level === "debug" || isDone(fields) ||
       this.#count(level, message, fields);
     if (mustWrite || isVerbose) log[level](message, fields);
@@ -97,7 +89,7 @@ export class CountedLog implements Log {
 
   /** Count a line. Returns true if the line must also be written. */
   #count(level: Level, message: string, fields: LogFields): boolean {
-    const now = this.#options.clock.now();
+    const now = this.options.clock.now();
     let event = this.#events.get(message);
     if (event === undefined || event.skipped === 0 && now >= event.beganAt + event.periodMs) {
       event = { beganAt: now, periodMs: PERIOD_MS, variants: new Map(), skipped: 0, last: { level, fields } };
@@ -114,7 +106,7 @@ export class CountedLog implements Log {
     if (times !== undefined) event.variants.set(variant, times + 1);
     event.skipped++;
     event.last = { level, fields };
-    this.#timer ??= this.#options.clock.after(event.beganAt + event.periodMs - now, () => this.#endPeriods());
+    this.#timer ??= this.options.clock.after(event.beganAt + event.periodMs - now, () => this.#endPeriods());
     return false;
   }
 
@@ -128,7 +120,7 @@ export class CountedLog implements Log {
 
   /** Write the count of each message whose period is over. Set a timer for the end of the next period. */
   #endPeriods(): void {
-    const now = this.#options.clock.now();
+    const now = this.options.clock.now();
     let nextMs = Infinity;
     for (const [message, event] of this.#events) {
       if (event.skipped === 0) continue;
@@ -141,14 +133,14 @@ export class CountedLog implements Log {
         event.skipped = 0;
       } else nextMs = Math.min(nextMs, event.beganAt + event.periodMs - now);
     }
-    this.#timer = nextMs === Infinity ? null : this.#options.clock.after(nextMs, () => this.#endPeriods());
+    this.#timer = nextMs === Infinity ? null : this.options.clock.after(nextMs, () => this.#endPeriods());
   }
 
   #writeCount(message: string, { skipped, beganAt, last: { level, fields } }: Repeated): void {
-    if (skipped === 0 || this.#options.isVerbose) return;
-    const minutes = Math.max(1, Math.round((this.#options.clock.now() - beganAt) / 60_000));
+    if (skipped === 0 || this.options.isVerbose) return;
+    const minutes = Math.max(1, Math.round((this.options.clock.now() - beganAt) / 60_000));
     const times = skipped === 1 ? "once" : `${skipped} times`;
-    this.#options.log[level](`${message} (again ${times} in ${minutes} min)`, fields);
+    this.options.log[level](`${message} (again ${times} in ${minutes} min)`, fields);
   }
 }
 

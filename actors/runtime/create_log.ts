@@ -1,8 +1,4 @@
-/**
- * Makes a {@link Log} from a function that writes one line.
- *
- * @module
- */
+/** Makes a {@link Log} from a function that writes one line. */
 
 import type { Log, LogFields } from "./environment.ts";
 

@@ -1,12 +1,9 @@
 /**
  * The interface between denamo and the outside world: time, random numbers, disk, network and log.
  *
- * Every actor gets an {@link Environment} when it starts, and uses nothing else to reach the outside. The real
- * environment (`actors/runtime/real/`) uses Deno. The simulated environment (`actors/simulated/`) runs a whole
- * cluster in one process, and one seed decides everything that happens. No other code of the product may read a
- * clock, draw a random number or open a file: `tests/tidy_test.ts` checks the source for that.
- *
- * @module
+ * Every actor gets an {@link Environment} when it starts, and uses nothing else to reach the outside:
+ * `tests/tidy_test.ts` checks that. The real environment (`actors/runtime/real/`) uses Deno. The simulated environment
+ * (`actors/simulated/`) runs a whole cluster in one process, and one seed decides everything that happens.
  */
 
 /** A pending timer. */
@@ -50,14 +47,8 @@ export interface OpenOptions {
  * call can succeed later. `io`: any failure that has no other code.
  */
 export type DiskErrorCode =
-  | "not-found"
-  | "exists"
-  | "no-space"
-  | "read-only"
-  | "denied"
-  | "locked"
-  | "exhausted"
-  | "io";
+  | ("not-found" | "exists" | "denied" | "locked")
+  | ("no-space" | "read-only" | "exhausted" | "io");
 
 /** A {@link Disk} call that fails throws this error, or rejects with it. */
 export class DiskError extends Error {
@@ -81,10 +72,7 @@ export interface DiskFile extends Disposable {
   size(): number;
   /** Read from byte `position` until `into` is full or the file ends. Returns the number of bytes read. */
   read(into: Uint8Array, position: number): number;
-  /**
-   * Write `bytes` at `position`. Returns how many bytes were written. If the disk is full or a signal interrupts
-   * the call, only the first part of `bytes` is written.
-   */
+  /** Write `bytes` at `position`. Returns how many were written: fewer if the disk is full or a signal interrupts. */
   write(bytes: Uint8Array, position: number): number;
   /** Shorten or extend the file to `sizeBytes`. */
   truncate(sizeBytes: number): void;
@@ -109,9 +97,8 @@ export interface Disk {
   /** Whether the file or directory exists. */
   exists(path: string): boolean;
   /**
-   * When the file was created, in milliseconds since 1970, by the clock of the file system. Writing to the file or
-   * renaming it does not change this time. A copy of the file, or a new file with the same name, has a different
-   * time. Null if the file system does not record when files are created.
+   * When the file was created, in milliseconds since 1970; null if the file system does not record that. Writing to the
+   * file or renaming it does not change this time. A copy of the file has its own creation time.
    */
   birthMs(path: string): number | null;
   /** Rename a file atomically. A file that already has the new name is replaced. */
@@ -131,7 +118,7 @@ export interface Disk {
   lock(path: string): Lock;
 }
 
-/** The address of a listener. */
+/** The address of one side of a connection, or of a listener. */
 export interface Endpoint {
   /** A host name or address, e.g. `127.0.0.1`. */
   readonly host: string;
@@ -153,10 +140,7 @@ export interface Connection {
   readonly user?: object | undefined;
   /** Read some bytes into `into`. Returns how many, or null at the end. Rejects if the connection is broken. */
   read(into: Uint8Array): Promise<number | null>;
-  /**
-   * Write `bytes`, or only the first part of them. Returns how many bytes were written. Rejects if the connection
-   * is broken or closed.
-   */
+  /** Write some or all of `bytes`. Returns how many. Rejects if the connection is broken or closed. */
   write(bytes: Uint8Array): Promise<number>;
   /** Close both directions at once. Pending and later reads on this side return null. Closing again does nothing. */
   close(): void;
@@ -172,9 +156,8 @@ export interface Listener {
    */
   accept(): Promise<Connection>;
   /**
-   * How many file descriptors are missing from this process's reserve. The reserve is for files and for connections
-   * to members of the cluster. It is used when no other descriptor is left. While descriptors are missing, the node
-   * accepts a new client only after it has closed another connection.
+   * How many file descriptors are missing from the reserve that this process keeps for files and cluster members. If
+   * this is not 0, the node must close a client's connection before it accepts a new client.
    */
   readonly missing: number;
   /** Stop accepting connections. */
@@ -229,6 +212,6 @@ export interface Environment {
   readonly disk: Disk;
   /** Connections to other processes. */
   readonly network: Network;
-  /** Messages for people. */
+  /** The node's log. */
   readonly log: Log;
 }

@@ -1,11 +1,7 @@
 /**
- * One running instance of an actor. It holds everything that must not survive a crash: the handlers and their
- * state, the timers, the `onStop` tasks, the pending asks, and the right to send messages.
- *
- * When the actor stops or crashes, its instance is marked as ended. A late callback or promise of this instance
- * checks the mark and does nothing. So it cannot affect the next instance.
- *
- * @module
+ * One running instance of an actor. It holds everything that must not survive a crash: the handlers and their state,
+ * the timers, the `onStop` tasks, the pending asks, and the right to send messages. A late callback or promise of an
+ * instance that has ended does nothing, so it cannot affect the next instance.
  */
 
 import type { ActorContext } from "./actor.ts";
@@ -27,32 +23,20 @@ export class Instance {
   gone = false;
   /** The handlers; undefined until the start has succeeded. */
   handlers: ReadonlyMap<string, Handler> | undefined;
-  /**
-   * True while the promise of a handler is pending. The actor then handles no other message. Always false for a
-   * reentrant actor.
-   */
+  /** Whether the next message must wait, because a handler's promise is pending. Always false for reentrant actors. */
   waiting = false;
   /** The sender that waits for the reply to the message being handled. Null if no reply is expected. */
   asker: Asker | null = null;
-  /**
-   * The senders that wait for replies from a reentrant actor. There may be several, because a reentrant actor
-   * handles several messages at the same time.
-   */
+  /** The senders that wait for replies from a reentrant actor, which handles several messages at the same time. */
   readonly aside: Set<Asker> = new Set();
   /** Rejects when the instance ends. The error says why the instance ended. */
   readonly ended: PromiseWithResolvers<never> = Promise.withResolvers<never>();
   /** Resolves when all `onStop` tasks are done. Only valid after {@link Instance.end}. */
   cleaned: Promise<void> = Promise.resolve();
-  readonly #host: Host;
-  readonly #log: Log;
   readonly #timers = new Set<Timer>();
   readonly #tasks: (() => void | Promise<void>)[] = [];
 
-  /** @param cell the part of the actor that outlives its instances @param log the actor's log */
-  constructor(readonly cell: Cell, host: Host, log: Log) {
-    this.#host = host;
-    this.#log = log;
-  }
+  constructor(readonly cell: Cell, readonly host: Host, readonly log: Log) {}
 
   /** End the instance. After this call only its `onStop` tasks still have an effect. */
   end(reason: unknown): void {
@@ -63,19 +47,19 @@ export class Instance {
     this.asker = null;
     for (const asker of this.aside) asker.fail("crashed");
     this.aside.clear();
-    this.#host.asks.abort(this);
+    this.host.asks.abort(this);
     this.ended.reject(reason);
     this.cleaned = this.#cleanUp();
   }
 
   /** The context that the actor gets in `start`. */
   context(): ActorContext<Protocol> {
-    const ref = <Q extends Protocol>(to: string | Address): Ref<Q> => new ActorRef<Q>(this.#host, to, this);
+    const ref = <Q extends Protocol>(to: string | Address): Ref<Q> => new ActorRef<Q>(this.host, to, this);
     return {
       self: ref(this.cell.name),
-      environment: this.#host.environment,
-      log: this.#log,
-      tracer: this.#host.tracer,
+      environment: this.host.environment,
+      log: this.log,
+      tracer: this.host.tracer,
       ref,
       announce: (actor, kind, body) => this.#announce(actor, kind, body),
       after: (delayMs, kind, body) => this.#tellLater(delayMs, kind, body),
@@ -88,14 +72,14 @@ export class Instance {
   }
 
   #announce(actor: string, kind: string, body: unknown): void {
-    const cell = this.alive ? this.#host.find(actor) : undefined;
+    const cell = this.alive ? this.host.find(actor) : undefined;
     if (cell !== undefined) cell.force({ kind, body, from: this.cell.address, asker: null });
-    else this.#host.deadLetters.add({ node: this.#host.node, actor }, kind, "no-actor");
+    else this.host.deadLetters.add({ node: this.host.node, actor }, kind, "no-actor");
   }
 
   #tellLater(delayMs: number, kind: string, body: unknown): Timer {
     if (!this.alive) return { cancel: () => {} };
-    const due = this.#host.environment.clock.after(delayMs, () => {
+    const due = this.host.environment.clock.after(delayMs, () => {
       this.#timers.delete(timer);
       this.cell.force({ kind, body, from: this.cell.address, asker: null });
     });
@@ -121,7 +105,7 @@ export class Instance {
     try {
       await task();
     } catch (error) {
-      this.#log.error("an onStop task failed", { error: errorMessage(error) });
+      this.log.error("an onStop task failed", { error: errorMessage(error) });
     }
   }
 }

@@ -1,8 +1,6 @@
 /**
  * All limits of the system. An operation that would exceed a limit fails with an error that names the limit.
  * Nothing in denamo may grow without a limit.
- *
- * @module
  */
 
 const KIB = 1024;
@@ -10,12 +8,9 @@ const MIB = 1024 * KIB;
 
 /** All limits. The end of a name tells the unit: `Bytes` for sizes, `Ms` for milliseconds. The others are counts. */
 export const LIMITS = {
-  /**
-   * Size of a key, and size of the name of an item. A key has at least 1 byte. Some engines keep every key in memory,
-   * so keys must be short.
-   */
+  /** Size of a key, and of a field name in a Redis hash. It is small, because some engines keep all keys in memory. */
   keyBytes: 1 * KIB,
-  /** Size of a key as engines store it: `actors/objects/stored_key.ts`. An item has the key that it belongs to, too. */
+  /** Size of a key in the engine. For a field of a Redis hash, it contains the client's key and the field's name. */
   storedKeyBytes: 3 * KIB + 5,
   /** Size of one value. */
   valueBytes: 8 * MIB,
@@ -23,26 +18,19 @@ export const LIMITS = {
   siblings: 100,
   /** Size of the object of a key: its version vector and all siblings. Only checked when a node creates a version. */
   objectBytes: 12 * MIB,
-  /**
-   * Entries in the version vector of a key. A node adds an entry when it writes the key for the first time after a
-   * restart.
-   */
+  /** Entries in the version vector of a key. A node adds one at its first write to the key after each restart. */
   clockEntries: 4096,
-  /**
-   * No write may extend the version vector of a key beyond this number of entries. The limit is lower than
-   * `clockEntries`, because merging the version vectors of several replicas can make a longer one.
-   */
+  /** Entries that a version vector may have after a write. Merging can make it longer, so `clockEntries` is higher. */
   newClockEntries: 1024,
-  /** Ids of replaced client writes that are stored with a key, to recognise late retries of these writes. */
+  /** Client writes whose ids are kept with a key after newer writes have replaced them, to recognise late retries. */
   replacedRequests: 64,
-  /** Forwarded writes that a coordinator remembers, to ignore repeated messages. It may remember twice as many. */
+  /** The fewest forwarded writes that a coordinator remembers, so that it ignores a write that arrives twice. */
   recentRequests: 4096,
   /** Size of one frame on the wire, with its header. The largest object that a node may create must fit in a frame. */
   frameBytes: 16 * MIB,
   /**
-   * Size of one message between nodes, or of one answer to a client. A message may take several frames. Each replica
-   * of a key may have created an object of the largest size. All of them must fit in one message, because merging
-   * objects never fails.
+   * Size of one message between nodes, or of one answer to a client. It may take several frames. A merged object can be
+   * as large as the largest objects of all replicas together, and must fit.
    */
   messageBytes: 256 * MIB,
   /** Size of a frame during the handshake. It is small, because the node does not know the other side yet. */
@@ -63,10 +51,7 @@ export const LIMITS = {
   members: 1024,
   /** Partitions of a ring (Q). A ring must fit in one frame. */
   partitions: 65536,
-  /**
-   * The number of members of a ring times the number of its partitions. Choosing the owners of the partitions takes
-   * about 100 bytes of memory for each combination of a member and a partition.
-   */
+  /** Members times partitions of a ring. Choosing the owners takes about 100 bytes for each member and partition. */
   claimCells: 4_194_304,
   /** Ids of removed members. A ring remembers them for ever; at the limit no more members can be removed. */
   removedMembers: 65_536,
@@ -86,23 +71,17 @@ export const LIMITS = {
   connectionsPerUser: 2048,
   /** Unanswered requests of one connection. At the limit the node stops reading from the connection. */
   requestsPerConnection: 1024,
-  /**
-   * Unanswered requests of a new connection. The limit grows by 2 with every answer. So a new client cannot request
-   * gigabytes of values at once.
-   */
+  /** Unanswered requests of a new connection. Each answer raises the limit by 2, up to `requestsPerConnection`. */
   firstRequests: 32,
   /** Bytes of answers that a client has not read yet. At the limit the node reads no more requests from this client. */
   clientOutputBytes: 4 * MIB,
-  /**
-   * Bytes of answers that a client has not read yet. Above this limit, the node answers a read with `overloaded`
-   * instead of the values.
-   */
+  /** Bytes of answers that a client has not read. Above this limit, its read requests fail with `overloaded`. */
   clientOutputMaxBytes: 32 * MIB,
   /** Bytes that wait to be sent to one peer. At the limit further messages to the peer are dropped and counted. */
   peerOutputBytes: 64 * MIB,
   /** Client requests that one coordinator handles at the same time. Further requests are answered with `overloaded`. */
   requestsInFlight: 16384,
-  /** Size of an atomic batch of changes to a store. Three objects of the largest size fit. */
+  /** Size of an atomic batch of changes to a store. */
   batchBytes: 48 * MIB,
   /**
    * Size at which a journal segment is complete and a new segment begins. Segments must not be too large: after a
@@ -111,26 +90,17 @@ export const LIMITS = {
   segmentBytes: 64 * MIB,
   /** Bytes that wait to be written to one journal. At the limit a write is answered with `overloaded`. */
   journalBacklogBytes: 64 * MIB,
-  /**
-   * Disk space that a node reserves, to use it when the disk is full. It is enough to copy one journal segment
-   * after a crash, and to write the node's own journal.
-   */
+  /** Disk space that a node reserves for times when the disk is full, for example to repair its log after a crash. */
   reserveBytes: 72 * MIB,
-  /** Size of the hints for one member that is away. The node refuses to be a stand-in for writes that do not fit. */
+  /** Size of the hints for one member that is away. At the limit, the node accepts no more hints for this member. */
   hintTargetBytes: 256 * MIB,
-  /** Size of the hints for all members together. It is enough for four members with `hintTargetBytes` each. */
+  /** Size of the hints for all members together. */
   hintBytes: 1024 * MIB,
-  /**
-   * How long a store waits before it repeats a write that failed because the disk was full. LSM background work
-   * that failed is also repeated after this time.
-   */
+  /** The pause before a store repeats a write, a flush or a compaction that failed because the disk was full. */
   fullProbeMs: 1_000,
-  /**
-   * Dead bytes in the log of a store: the bytes of records that no key needs any more. Above this limit, the log is
-   * cleaned when more than half of its bytes are dead.
-   */
+  /** A store removes outdated records from its log if they take more than this, and more than half of the log. */
   deadBytes: 16 * MIB,
-  /** How long a store waits before it cleans its log again after cleaning has failed. */
+  /** After a failure to remove outdated records from its log, a store waits this long before it tries again. */
   cleaningPauseMs: 10_000,
   /** The most bytes per second for work in the background, unless an operator sets another limit. */
   backgroundBytesPerS: 64 * MIB,
@@ -149,19 +119,13 @@ export const LIMITS = {
   /** A connection is closed if its handshake takes longer than this. */
   handshakeMs: 5_000,
   /**
-   * Connections whose other side has not yet shown the cluster's secret. At the limit, the node closes an older
-   * connection for each new one. It chooses a connection from the address that has the most.
+   * Connections whose other side has not yet proved who it is. At the limit, the node closes an older connection for
+   * each new one. It chooses one from the address with the most such connections.
    */
   newcomers: 4_096,
-  /**
-   * TLS handshakes with one address at the same time. Further handshakes wait. Only used if the cluster has a
-   * secret.
-   */
+  /** TLS handshakes with one address at the same time. Further ones wait. Only used if the cluster has a secret. */
   handshakesPerAddress: 32,
-  /**
-   * A connection is closed if its TLS handshake has not begun after this time. The time is long, because attackers
-   * would connect again as soon as their connections are closed.
-   */
+  /** How long a TLS handshake may wait to begin. It is long, because refused attackers would connect again at once. */
   handshakeWaitMs: 30_000,
   /** How long a failed TLS handshake still counts towards `handshakesPerAddress`. */
   failedHandshakeMs: 2_000,
@@ -175,10 +139,7 @@ export const LIMITS = {
   redialMinMs: 50,
   /** The longest pause before a node tries again to connect to a peer. */
   redialMaxMs: 2_000,
-  /**
-   * When a journal has nothing more to write, it appends an end record. The end record is synced together with the
-   * next write, or after this time if there is no write.
-   */
+  /** An idle journal writes a record which says that all data before it is durable, and syncs it after this time. */
   endSyncMs: 250,
   /** How often a node pings its peers, and looks for idle connections. */
   pingMs: 2_000,
@@ -194,17 +155,14 @@ export const LIMITS = {
   acceptPauseMs: 100,
 } as const;
 
-/**
- * Conditions that several limits must meet together. They are checked when this file is imported, so that limits
- * that contradict each other never reach production.
- */
+/** Conditions that several limits must meet together. They are checked when this file is imported. */
 const RELATIONS = {
   "an object must fit a frame": LIMITS.objectBytes + 64 * KIB <= LIMITS.frameBytes,
   "the versions that all replicas of a key created must fit a message":
     LIMITS.replicas * LIMITS.objectBytes + 64 * KIB <= LIMITS.messageBytes,
   "an item must fit a stored key": 3 * LIMITS.keyBytes + 5 <= LIMITS.storedKeyBytes,
   "a value must fit an object": LIMITS.valueBytes < LIMITS.objectBytes,
-  "merged clocks must fit": LIMITS.newClockEntries * 4 <= LIMITS.clockEntries,
+  "merged version vectors must fit clockEntries": LIMITS.newClockEntries * 4 <= LIMITS.clockEntries,
   "an object must fit a batch": LIMITS.objectBytes + 64 * KIB <= LIMITS.batchBytes,
   "a batch must fit the backlog": LIMITS.batchBytes <= LIMITS.journalBacklogBytes,
   "a segment must fit the reserve": LIMITS.segmentBytes + 4 * MIB <= LIMITS.reserveBytes,
@@ -214,5 +172,5 @@ const RELATIONS = {
   "the default deadline must be allowed": LIMITS.defaultDeadlineMs <= LIMITS.deadlineMs,
 };
 for (const [relation, holds] of Object.entries(RELATIONS)) {
-  if (!holds) throw new Error(`limits: ${relation}`);
+  if (!holds) throw new Error(`contradictory limits: ${relation}`);
 }

@@ -1,13 +1,9 @@
 /**
  * The queue of messages that wait for an actor, and the count of messages that no actor handled (dead letters).
  *
- * A mailbox is a first-in, first-out queue with a limit. It is a ring buffer that doubles its size when needed.
- *
- * `Array.prototype.shift` moves every element of a large array, and a linked list allocates memory for every
- * message. A ring buffer does neither. Taking a message clears its slot, so that the garbage collector can free
- * the message.
- *
- * @module
+ * A mailbox is a ring buffer that doubles its size when needed. `Array.prototype.shift` moves every element of a large
+ * array, and a linked list allocates memory for every message; a ring buffer does neither. Taking a message clears its
+ * slot, so that the garbage collector can free the message.
  */
 
 import type { Log } from "./environment.ts";
@@ -15,19 +11,7 @@ import type { Address } from "./protocol.ts";
 
 const SMALLEST = 16;
 
-/**
- * The messages that wait for one actor, oldest first.
- *
- * @example
- * ```ts
- * import { Mailbox } from "./mailbox.ts";
- * import { assertEquals } from "@std/assert";
- *
- * const mailbox = new Mailbox<string>(2);
- * assertEquals([mailbox.offer("a"), mailbox.offer("b"), mailbox.offer("c")], [true, true, false]);
- * assertEquals([mailbox.take(), mailbox.take(), mailbox.take()], ["a", "b", undefined]);
- * ```
- */
+/** The messages that wait for one actor: a first-in, first-out queue with a limit. */
 export class Mailbox<T> {
   /** How many messages may wait before {@link Mailbox.offer} refuses more. */
   readonly capacity: number;
@@ -87,22 +71,15 @@ type DeadLetterReason = "no-actor" | "no-handler" | "crashed" | "stale";
 
 /** Counts the dead letters of one actor system: the messages that no actor handled. */
 export class DeadLetters {
-  readonly #log: Log;
-  #count = 0;
+  count = 0;
 
-  constructor(log: Log) {
-    this.#log = log;
-  }
-
-  get count(): number {
-    return this.#count;
-  }
+  constructor(readonly log: Log) {}
 
   /** Count a message that was not handled. Only the 1st, 2nd, 4th, 8th and so on is logged, to keep the log short. */
   add(to: Address, kind: string, reason: DeadLetterReason): void {
-    this.#count++;
-    if (Number.isInteger(Math.log2(this.#count))) {
-      this.#log.warn("dead letter", { to: to.actor, node: to.node, kind, reason, total: this.#count });
+    this.count++;
+    if (Number.isInteger(Math.log2(this.count))) {
+      this.log.warn("dead letter", { to: to.actor, node: to.node, kind, reason, total: this.count });
     }
   }
 }

@@ -1,21 +1,15 @@
 /**
- * A strict MessagePack encoder and decoder for control messages and stored metadata. Client requests do not use
- * it: they have the fixed layouts of `net/PROTOCOL.md`.
+ * A strict MessagePack encoder and decoder for control messages and stored metadata. Client requests do not use it:
+ * they have the fixed layouts of `net/PROTOCOL.md`.
  *
- * The decoder of `@std/msgpack` trusts its input, so a malicious peer can abuse it. It may believe an array header
- * that declares four thousand million elements, recurse until the stack overflows, set `__proto__`, accept the same
- * key twice, or return NaN or a bigint where the program expects a number. The encoder of `@std/msgpack` allocates an
- * array for each value, which took a fifth of the processor's time in a simulated cluster.
+ * The decoder of `@std/msgpack` trusts its input. It may believe an array header that declares four billion elements,
+ * recurse until the stack overflows, set `__proto__`, accept the same key twice, or return NaN or a bigint.
+ * Its encoder allocates an array for each value, which took a fifth of the processor's time in a simulated cluster.
  *
- * The decoder in this file reads the bytes in one pass and checks them on the way. Every declared length must fit the
- * remaining bytes. Nesting and the number of values are limited. Only values that the encoder can write are accepted.
- * The result has only plain objects, arrays, strings, finite numbers, booleans, null, and `Uint8Array`s that share
- * the memory of the input. `shape.ts` then checks the fields.
- *
- * The encoder in this file writes into one buffer and uses it again for the next value. The tests compare its bytes
- * with those of `@std/msgpack`.
- *
- * @module
+ * The decoder in this file checks the bytes while it reads them. Every declared length must fit the remaining bytes.
+ * Nesting and the number of values are limited. Only values that the encoder can write are accepted: plain objects,
+ * arrays, strings, finite numbers, booleans, null, and `Uint8Array`s, which share the memory of the input. `shape.ts`
+ * then checks the fields. The tests compare the encoder's bytes with those of `@std/msgpack`.
  */
 
 import { ByteReader, LayoutError } from "./byte_reader.ts";
@@ -29,28 +23,14 @@ export class MsgpackError extends LayoutError {
 }
 
 /**
- * Encode a value: null, a boolean, a finite number, a text, a `Uint8Array`, an array or a plain object.
- *
- * @throws {MsgpackError} for every value that {@link decodeMsgpack} would refuse, and for undefined and bigints.
- *
- * @example
- * ```ts
- * import { decodeMsgpack, encodeMsgpack } from "./msgpack.ts";
- * import { assertEquals } from "@std/assert";
- *
- * const bytes = encodeMsgpack({ kind: "leave", epoch: 7 });
- * assertEquals(decodeMsgpack(bytes), { kind: "leave", epoch: 7 });
- * ```
+ * Encode null, a boolean, a number, a text, a `Uint8Array`, an array or a plain object. Throws a {@link MsgpackError}
+ * for every value that {@link decodeMsgpack} would refuse, and for undefined and bigints.
  */
 export function encodeMsgpack(value: unknown): Uint8Array<ArrayBuffer> {
   return encoder.encode(value);
 }
 
-/**
- * Decode `bytes`, which must contain one value and nothing else.
- *
- * @throws {MsgpackError} if the bytes are invalid, or if a limit is exceeded.
- */
+/** Decode `bytes`, which must contain one value and nothing else. Throws a {@link MsgpackError} if they do not. */
 export function decodeMsgpack(bytes: Uint8Array): unknown {
   const decoder = new Decoder(bytes);
   const value = decoder.value(0);
@@ -62,10 +42,7 @@ function refuse(problem: string): never {
   throw new MsgpackError(`msgpack: ${problem}`);
 }
 
-/**
- * Refuse NaN and infinities. Also refuse numbers beyond 2^53 - 1, because integers of this size may have been
- * rounded.
- */
+/** Refuse NaN, infinities, and numbers beyond 2^53 - 1, because larger integers may have been rounded. */
 function checkNumber(number: number): number {
   if (Math.abs(number) <= Number.MAX_SAFE_INTEGER) return number;
   return refuse(`${number} is not a number of at most 2^53-1`);
@@ -84,7 +61,7 @@ function checkKey(key: string): void {
   if (key === "__proto__") refuse("the key __proto__");
 }
 
-/** The size of the longest text that {@link Decoder} caches. The id of a node has this size. */
+/** {@link Decoder} caches texts of up to this size, such as the ids of nodes, which are 32 hex digits. */
 const SHORT_BYTES = 32;
 /** How many short texts {@link Decoder} caches. This must be a power of two, because a bit mask selects the slot. */
 const TEXTS = 4_096;
@@ -174,10 +151,7 @@ class Decoder extends ByteReader {
     return map;
   }
 
-  /**
-   * Check the header of an array or a map with `length` values. The nesting must not be too deep, and the remaining
-   * bytes must have at least one byte for each value.
-   */
+  /** Check the header of an array or a map: its depth, and whether at least one byte is left for each value. */
   #enter(length: number, depth: number): void {
     checkDepth(depth);
     if (length > this.left) this.fail("cut short");
@@ -219,7 +193,7 @@ class Decoder extends ByteReader {
   }
 }
 
-/** The first size of the encoder's buffer, and the size of the largest buffer that it keeps for the next value. */
+/** The initial size of the encoder's buffer, and the size of the largest buffer that it keeps for the next value. */
 const FIRST_BYTES = 1024, KEPT_BYTES = 64 * 1024;
 
 /** Writes values into a buffer, and uses the same buffer for the next value. */

@@ -1,8 +1,6 @@
 /**
  * MurmurHash3_x86_32 (Austin Appleby, public domain): a fast hash that spreads keys evenly over the ring. Do not
  * use it as a checksum (see `crc32c.ts`), or against an attacker who chooses the keys.
- *
- * @module
  */
 
 const C1 = 0xcc9e2d51 | 0;
@@ -14,18 +12,7 @@ function scramble(block: number): number {
   return Math.imul((k << 15) | (k >>> 17), C2);
 }
 
-/**
- * The unsigned 32-bit hash of `bytes`. `start` and `end` select a part of `bytes`, which is cheaper than creating a
- * view.
- *
- * @example
- * ```ts
- * import { murmur3 } from "./murmur3.ts";
- * import { assertEquals } from "@std/assert";
- *
- * assertEquals(murmur3(new TextEncoder().encode("hello")), 0x248bfa47);
- * ```
- */
+/** The unsigned 32-bit hash of `bytes`, or of the part from `start` to `end`, which is cheaper than creating a view. */
 export function murmur3(bytes: Uint8Array, seed = 0, start = 0, end: number = bytes.length): number {
   const length = end - start;
   const tail = start + (length & ~3);

@@ -1,9 +1,4 @@
-/**
- * Functions to wait for a time, to use a result again for a time, and to make an actor repeat its work as long as it
- * runs.
- *
- * @module
- */
+/** Functions that wait, cache a result for a while, or make an actor repeat its work. */
 
 import type { ActorContext } from "./actor.ts";
 import type { Clock } from "./environment.ts";
@@ -24,12 +19,10 @@ export function cached<T>(clock: Clock, freshMs: number, get: () => Promise<T>):
 }
 
 /**
- * Makes an actor do `work` again and again. Each message of the kind `kind` starts the work, and this function
- * returns the handler for these messages. A timer sends the first message after `firstMs`. When the work has ended,
- * even with an error, the timer sends the next message after `pauseMs()`.
- *
- * Other actors may send these messages too. If a message arrives during the work, the work is repeated without a
- * pause.
+ * Makes an actor do `work` again and again. Each message of the kind `kind` starts the work, and this function returns
+ * the handler of these messages. A timer sends the first message after `firstMs`, and another one `pauseMs()` after the
+ * work has ended, even if it failed. Other actors may send these messages too. If a message arrives during the work,
+ * the work is repeated without a pause.
  */
 export function periodic<P extends Protocol, K extends Kind<P>>(
   context: Pick<ActorContext<P>, "after">,

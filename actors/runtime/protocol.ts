@@ -2,12 +2,9 @@
  * The types of the messages that actors send to each other.
  *
  * A protocol is a table: for each kind of message it has the type of the body and the type of the reply. TypeScript
- * derives the types of the handlers from this table, so a missing or mistyped handler does not compile.
- *
- * There are two ways to send a message: `tell` does not wait for a reply, and `ask` does. A message whose reply has
- * the type `void` can only be sent with `tell`.
- *
- * @module
+ * derives the types of the handlers from this table, so a missing or mistyped handler does not compile. `tell` sends a
+ * message without waiting for a reply, and `ask` waits. A message whose reply has the type `void` can only be sent with
+ * `tell`.
  */
 
 /** Maps each kind of message to `[body, reply]`. Declare a protocol as a `type`, not as an `interface`. */
@@ -27,22 +24,18 @@ export type Body<P extends Protocol, K extends Kind<P>> = P[K][0];
 /** The reply to a message kind. */
 export type Reply<P extends Protocol, K extends Kind<P>> = P[K][1];
 
-/**
- * Identifies an actor: the id of its node (32 hex digits) and its name on that node. A ref to an address works in
- * the same way for local and remote actors.
- */
+/** Identifies an actor. A ref to an address works in the same way for local and remote actors. */
 export interface Address {
-  /** The node's id. */
+  /** The node's id: 32 hex digits. */
   readonly node: string;
   /** The actor's name, unique on its node. */
   readonly actor: string;
 }
 
 /**
- * The handlers of an actor, one for each kind of message. While the promise of a handler is pending, the actor
- * handles no other message, unless it is `reentrant`. So a handler for client requests returns no promise: the actor
- * sends the answer later, in a message of its own. `from` is the actor that sent the message; undefined if the sender
- * is not an actor.
+ * The handlers of an actor, one for each kind of message. While the promise of a handler is pending, the actor handles
+ * no other message, unless the actor is `reentrant`. So a handler of client requests returns no promise: the actor
+ * sends the answer later, as a separate message. `from` is the sender; undefined if the sender is not an actor.
  */
 export type Handlers<P extends Protocol> = {
   readonly [K in Kind<P>]: (
@@ -101,11 +94,11 @@ export interface Envelope {
   readonly kind: string;
   /** The body of the message, or the reply. */
   readonly body: unknown;
-  /** The number of the ask, chosen by the node that asks. Present on asks and on their replies. */
+  /** Identifies a message that expects a reply. The sending node chooses this number, and the reply repeats it. */
   readonly ask?: number;
   /** Why there is no reply. Present only if the envelope reports this failure instead of a reply. */
   readonly failure?: AskErrorCode;
-  /** When the ask times out, on the local monotonic clock. Absent if no actor waits for a reply. */
+  /** When the sender stops waiting for a reply, on the local monotonic clock. Absent if it expects no reply. */
   readonly deadline?: number;
 }
 

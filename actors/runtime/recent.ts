@@ -1,9 +1,7 @@
 /**
  * A map that remembers only its newest entries. It consists of two maps. When the newer map is full, it takes the
  * place of the older map, whose entries are dropped all at once. A single `Map` would have to delete its oldest
- * entry for each new entry, and that would cost more than all other steps together.
- *
- * @module
+ * entry for each new entry, and that would take longer than everything else that the map does.
  */
 
 /**
@@ -24,13 +22,10 @@
  * ```
  */
 export class Recent<K, V> {
-  readonly #count: number;
   #young = new Map<K, V>();
   #old = new Map<K, V>();
 
-  constructor(count: number) {
-    this.#count = count;
-  }
+  constructor(readonly count: number) {}
 
   /** The value that was last set for `key`. Undefined if it is no longer remembered. */
   get(key: K): V | undefined {
@@ -39,7 +34,7 @@ export class Recent<K, V> {
 
   set(key: K, value: V): void {
     this.#young.set(key, value);
-    if (this.#young.size < this.#count) return;
+    if (this.#young.size < this.count) return;
     this.#old = this.#young;
     this.#young = new Map();
   }

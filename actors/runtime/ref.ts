@@ -1,8 +1,4 @@
-/**
- * Refs deliver messages to actors, on this node or on another.
- *
- * @module
- */
+/** Refs deliver messages to actors, on this node or on another. */
 
 import type { PendingAsk } from "./asks.ts";
 import type { Cell, Host } from "./cell.ts";
@@ -30,11 +26,7 @@ export class ActorRef<P extends Protocol> implements Ref<P> {
   readonly #remote: boolean;
   #cell: Cell | undefined;
 
-  /**
-   * @param host delivers the messages
-   * @param to the address; a string is the name of an actor of this node
-   * @param sender the actor instance that sends the messages; absent if the sender is not an actor
-   */
+  /** `to` is an address, or the name of an actor of this node. Without `sender`, the messages come from no actor. */
   constructor(host: Host, to: string | Address, sender?: Instance) {
     this.address = typeof to === "string" ? { node: host.node, actor: to } : to;
     this.#host = host;
@@ -43,12 +35,9 @@ export class ActorRef<P extends Protocol> implements Ref<P> {
     this.#remote = this.address.node !== host.node;
   }
 
-  /**
-   * See {@link Ref.tell}. If the actor is on another node, `overloaded` means that the transport did not accept the
-   * message, because there is no connection or its buffer is full. Such messages are counted.
-   */
+  /** See {@link Ref.tell}. For other nodes, `overloaded` means: there is no connection, or its buffer is full. */
   tell<K extends Kind<P>>(kind: K, body: Body<P, K>): TellResult {
-    if (this.#isStale()) {
+    if (this.#sender?.alive === false && this.#isStale()) {
       this.#host.deadLetters.add(this.address, kind, "stale");
       return "dead";
     }
@@ -75,9 +64,8 @@ export class ActorRef<P extends Protocol> implements Ref<P> {
   }
 
   /**
-   * Whether the instance that sends the message has ended and may no longer send it. An ended instance cannot send
-   * messages to its own actor, which may have been restarted. It can send messages to other actors until its `onStop`
-   * tasks are done.
+   * Whether the sender has ended and may no longer send this message. Until its `onStop` tasks are done, the sender may
+   * send messages to other actors, but not to itself: a supervisor may already have started its successor.
    */
   #isStale(): boolean {
     const sender = this.#sender;

@@ -165,7 +165,7 @@ Deno.test("envelopes for other nodes, unknown actors and unknown kinds are dead 
   await stop();
 });
 
-Deno.test("after a restart, a process numbers its asks from a different value", async () => {
+Deno.test("the asks of a restarted process have other numbers, so no old reply fits them", async () => {
   const numbers: (number | undefined)[] = [];
   for (const seed of [1, 2]) {
     const { environment } = fake(seed);

@@ -1,17 +1,14 @@
 /**
  * Decides what a supervisor does when a child crashes. These functions are pure.
  *
- * Most faults of a running system are transient: they depend on a state that does not occur again after a restart.
- * A restart cures these faults. It does not cure permanent faults: endless restarts only hide them, and restarts
- * without a pause also waste the processor's time. So restarts are limited, as in Erlang/OTP (J. Armstrong, "Making
- * reliable distributed systems in the presence of software errors", 2003, section 5.2): at most `restarts` within
- * any `withinMs`, counted for all children of a supervisor together. If one more restart is needed, the supervisor
- * gives up, and its own parent treats that as a crash.
+ * A restart cures most faults of a running system, because they depend on a state that does not occur again. Endless
+ * restarts would only hide the other faults. So restarts are limited, as in Erlang/OTP (J. Armstrong, "Making
+ * reliable distributed systems in the presence of software errors", 2003, section 5.2): at most `restarts` within any
+ * `withinMs`, counted for all children of a supervisor together. If one more restart is needed, the supervisor gives
+ * up, and its own parent treats that as a crash.
  *
- * Unlike in OTP, a supervisor waits before each restart, and the wait doubles each time. A part of the wait is
- * random, so that nodes that crashed together do not restart together.
- *
- * @module
+ * Unlike in OTP, a supervisor waits before each restart, and the wait doubles each time. A part of the wait is random,
+ * so that nodes that crashed together do not restart together.
  */
 
 /**
@@ -31,7 +28,7 @@ export interface Intensity {
 
 /** How long a supervisor waits before a restart. */
 export interface Backoff {
-  /** The longest wait before the first restart. This limit doubles with each further restart. */
+  /** The wait before the first restart. It doubles with each further restart. Up to half of it is skipped at random. */
   readonly minMs: number;
   /** The longest wait before any restart. The wait stops doubling when it reaches this limit. */
   readonly maxMs: number;
@@ -76,34 +73,15 @@ export type Decision =
   | { readonly action: "escalate" };
 
 /**
- * How long to wait before restart number `attempt` (from 1), in milliseconds. The longest wait is `minMs` for the
- * first restart. It doubles with each further restart, up to `maxMs`. The result lies between half of the longest
- * wait and the longest wait, depending on `chance` ("equal jitter").
+ * How long to wait before restart number `attempt` (from 1). The longest wait doubles with each attempt, from `minMs`
+ * up to `maxMs`. The result is between half of this longest wait and all of it, depending on `chance` ("equal jitter").
  */
 export function backoffMs(backoff: Backoff, attempt: number, chance: number): number {
   const longest = Math.min(backoff.maxMs, backoff.minMs * 2 ** (attempt - 1));
   return longest / 2 + (longest / 2) * chance;
 }
 
-/**
- * Decide whether the supervisor restarts children or gives up.
- *
- * @example
- * ```ts
- * import { decide, type RestartPolicy } from "./restart_policy.ts";
- * import { assertEquals } from "@std/assert";
- *
- * const policy: RestartPolicy = {
- *   strategy: "rest-for-one",
- *   intensity: { restarts: 1, withinMs: 5000 },
- *   backoff: { minMs: 100, maxMs: 1000 },
- * };
- * const first = decide(policy, [], { child: 1, children: 3, nowMs: 7000, chance: 0.5 });
- * assertEquals(first, { action: "restart", first: 1, end: 3, delayMs: 75, history: [7000] });
- * const second = decide(policy, [7000], { child: 2, children: 3, nowMs: 8000, chance: 0.5 });
- * assertEquals(second, { action: "escalate" });
- * ```
- */
+/** Decide whether the supervisor restarts children or gives up. */
 export function decide(policy: RestartPolicy, history: RestartHistory, failure: ChildFailure): Decision {
   const { strategy, backoff = { minMs: 10, maxMs: 1000 } } = policy;
   const { restarts, withinMs } = policy.intensity;

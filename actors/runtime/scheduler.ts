@@ -1,23 +1,17 @@
 /**
- * Decides which actor runs next. All actors that have messages are in one queue. A microtask takes them from the
- * queue and runs them, one after the other.
+ * Decides which actor runs next. All actors that have messages are in one queue, and a microtask runs them one after
+ * the other.
  *
- * A message may cause further messages: from the connection to the coordinator, to the replica store, and back. All
- * of them should be handled before the node writes to a socket. Then a single write sends everything that one turn
- * of the event loop has produced. A microtask achieves that, because it runs before the event
- * loop looks at sockets again.
+ * A message may cause further messages: from the connection to the coordinator, to the replica store, and back. A
+ * microtask handles all of them before the event loop looks at sockets again. So a single write to a socket sends
+ * everything that one turn of the event loop has produced.
  *
- * But if actors kept sending messages, the microtask would never end, and no socket would be served. So one turn of
- * the event loop handles at most `LIMITS.messagesPerTurn` messages. The other messages wait for the next turn. To
- * notice when the next turn begins, the scheduler sets a timer of 0 ms.
+ * But if actors kept sending messages, no socket would be served. So one turn of the event loop handles at most
+ * `LIMITS.messagesPerTurn` messages. To notice when the next turn begins, the scheduler sets a timer of 0 ms.
  *
- * An actor handles at most `LIMITS.messagesPerSlice` messages, and then goes to the end of the queue. So no actor
- * has to wait for the backlog of another one.
- *
- * While an actor runs, the clock that it sees stands still, because reading the real clock costs as much as
- * handling a small message.
- *
- * @module
+ * An actor handles at most `LIMITS.messagesPerSlice` messages, and then goes to the end of the queue. So no actor has
+ * to wait for the backlog of another one. The clock that actors see is also updated only once for this many messages,
+ * because reading the real clock costs as much as handling a small message.
  */
 
 import type { Clock, Timer } from "./environment.ts";
@@ -30,10 +24,7 @@ export interface Runnable {
   run(limit: number): number;
 }
 
-/**
- * After this many messages, the scheduler sets the timer that tells when the next turn of the event loop begins. Most
- * turns handle fewer messages and need no timer.
- */
+/** After this many messages in one turn of the event loop, the scheduler sets a timer that fires in the next turn. */
 const LONG_TURN = LIMITS.messagesPerTurn / 10;
 
 /** The run queue of one actor system. */
@@ -45,15 +36,17 @@ export class Scheduler {
   #drainDue = false;
   #turnMark: Timer | undefined;
   #isAtWork = false;
-  /** The time that the running actor sees. Null until the actor reads the clock. */
+  /** The time that the running actors see. Null until one of them reads the clock. */
   #nowMs: number | null = null;
+  /** How many messages were handled since the time that actors see was last updated. */
+  #handledSince = 0;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
   /**
-   * Put an actor into the run queue. The actor runs once. If this turn of the event loop has already handled too many
+   * Put an actor into the run queue, so that it runs once. If this turn of the event loop has already handled too many
    * messages, the actor runs in a later turn. The caller must not add the actor again before it has run.
    */
   ready(runnable: Runnable): void {
@@ -63,7 +56,7 @@ export class Scheduler {
     queueMicrotask(this.#drain);
   }
 
-  /** The clock that actors see. It stands still while an actor runs. */
+  /** The clock that actors see. While they run, `now` reads the real clock only once for many messages. */
   readonly clock: Clock = {
     now: () => this.#isAtWork ? this.#nowMs ??= this.#clock.now() : this.#clock.now(),
     wall: () => this.#clock.wall(),
@@ -76,19 +69,24 @@ export class Scheduler {
   }
 
   readonly #drain = (): void => {
+    this.#isAtWork = true;
+    this.#nowMs = null;
     while (this.#handled < LIMITS.messagesPerTurn) {
       const next = this.#queue.take();
       if (next === undefined) {
         this.#drainDue = false;
-        return;
+        break;
       }
-      this.#isAtWork = true;
-      this.#nowMs = null;
       const handled = next.run(LIMITS.messagesPerSlice);
-      this.#isAtWork = false;
       this.#handled += Math.max(1, handled);
+      this.#handledSince += handled;
+      if (this.#handledSince >= LIMITS.messagesPerSlice) {
+        this.#handledSince = 0;
+        this.#nowMs = null;
+      }
       if (this.#handled >= LONG_TURN) this.#turnMark ??= this.#clock.after(0, this.#nextTurn);
     }
+    this.#isAtWork = false;
   };
 
   readonly #nextTurn = (): void => {

@@ -22,8 +22,6 @@
  *   "members[0].id: expected 32 lower-case hex digits, got text",
  * );
  * ```
- *
- * @module
  */
 
 /** The error for a value that does not have the expected shape. */
@@ -98,7 +96,7 @@ export const flag: Shape<boolean> = (value, path) => {
   throw new ShapeError(path, "true or false", value);
 };
 
-/** A text whose UTF-8 has from `leastBytes` to `mostBytes` bytes. */
+/** A text whose size in UTF-8 is from `leastBytes` to `mostBytes`. */
 export function text(mostBytes: number, leastBytes = 0): Shape<string> {
   return (value, path) => {
     if (typeof value === "string" && value.length <= mostBytes) {
@@ -144,14 +142,14 @@ export function nullable<T>(inner: Shape<T>): Shape<T | null> {
 export function list<T>(inner: Shape<T>, most: number): Shape<readonly T[]> {
   return (value, path) => {
     if (!Array.isArray(value) || value.length > most) {
-      throw new ShapeError(path, `a list of at most ${most}`, value);
+      throw new ShapeError(path, `a list of at most ${most} items`, value);
     }
     const items: T[] = [];
     for (const item of value) {
       try {
         items.push(inner(item, path));
       } catch {
-        // Most checks cost less than making a path. So only this second check, which fails like the first, gets one.
+        // Add the index to the path only for a wrong item, because this is slow. The error then names the item.
         items.push(inner(item, `${path}[${items.length}]`));
       }
     }
@@ -193,10 +191,7 @@ export function exact<const F extends Fields>(fields: F): Shape<RecordOf<F>> {
   };
 }
 
-/**
- * One of several kinds of records. The field whose name is `tag` contains the kind. `cases` maps each kind to its
- * other fields.
- */
+/** One of several kinds of records. The field `tag` names the kind, and `cases` maps each kind to its other fields. */
 export function tagged<const K extends string, const C extends { readonly [tag: string]: Fields }>(
   tag: K,
   cases: C,

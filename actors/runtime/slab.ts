@@ -5,40 +5,21 @@
  * garbage collector more work. A view of a larger array costs a tenth of that. So small arrays are cut from a large
  * array, the slab. When a slab is used up, a new slab is created. The drawback: a small array that is kept for long
  * keeps its whole slab in memory. Code that keeps a small array for long must copy it.
- *
- * @module
  */
 
-/**
- * Cuts small byte arrays from larger ones, the slabs.
- *
- * @example
- * ```ts
- * import { Slab } from "./slab.ts";
- * import { assertEquals } from "@std/assert";
- *
- * const slab = new Slab(64, 32);
- * const [a, b, large] = [slab.take(8), slab.take(8), slab.take(33)];
- * assertEquals([a.length, a.buffer === b.buffer, a.buffer === large.buffer], [8, true, false]);
- * ```
- */
+/** Cuts small byte arrays from larger ones, the slabs. */
 export class Slab {
-  readonly #slabBytes: number;
-  readonly #smallBytes: number;
   #bytes = new Uint8Array(0);
   #used = 0;
 
   /** @param slabBytes the size of a slab @param smallBytes the largest array that is cut from a slab */
-  constructor(slabBytes: number, smallBytes: number) {
-    this.#slabBytes = slabBytes;
-    this.#smallBytes = smallBytes;
-  }
+  constructor(readonly slabBytes: number, readonly smallBytes: number) {}
 
   /** Return a new array of `sizeBytes` zero bytes. An array of up to `smallBytes` is cut from a slab. */
   take(sizeBytes: number): Uint8Array<ArrayBuffer> {
-    if (sizeBytes > this.#smallBytes) return new Uint8Array(sizeBytes);
+    if (sizeBytes > this.smallBytes) return new Uint8Array(sizeBytes);
     if (this.#used + sizeBytes > this.#bytes.length) {
-      this.#bytes = new Uint8Array(this.#slabBytes);
+      this.#bytes = new Uint8Array(this.slabBytes);
       this.#used = 0;
     }
     return this.#bytes.subarray(this.#used, this.#used += sizeBytes);

@@ -1,48 +1,20 @@
 /**
  * A disk that lets a program write, but changes nothing on the real disk.
  *
- * The problem: a tool that checks a store must not repair it. But opening a store does repair it: it cuts off
- * incomplete records, copies damaged files and writes end marks. The naive solution is a second way to open stores,
- * which only reads. But then the tool would run other code than the nodes, with other bugs. So the normal code
- * opens the store on this disk. When the code changes a file, the file is copied to memory and changed there (copy
- * on write, as in an overlay file system).
- *
- * Locks are real, so that no other process changes the store in the meantime.
- *
- * @module
+ * A tool that checks a store must not repair it. But the code that opens a store does repair it: for example, it cuts
+ * off incomplete records and copies damaged files. Separate code that only reads could have bugs that the nodes do not
+ * have. So the tool opens the store with the normal code, but on this disk. When the code changes a file, the file is
+ * copied to memory and changed there (copy on write, as in an overlay file system). Locks are real, so that no other
+ * process changes the store in the meantime.
  */
 
 import { type Disk, DiskError, type DiskFile, type Lock } from "./environment.ts";
 import { type Entry, GrowingBytes, parentOf, type Tree, TreeDisk } from "./tree_disk.ts";
 
-/**
- * A disk that keeps all changes in memory. The real disk below it does not change.
- *
- * @example
- * ```ts
- * import { StillDisk } from "./still_disk.ts";
- * import { realEnvironment } from "./real/mod.ts";
- * import { assertEquals } from "@std/assert";
- *
- * const directory = await Deno.makeTempDir();
- * await Deno.writeTextFile(`${directory}/greeting`, "hello");
- * const disk = new StillDisk(realEnvironment({ node: "n1" }).disk);
- * const file = disk.open(`${directory}/greeting`, { write: true });
- * file.write(new TextEncoder().encode("J"), 0);
- * const read = new Uint8Array(5);
- * file.read(read, 0);
- * assertEquals(new TextDecoder().decode(read), "Jello");
- * assertEquals(await Deno.readTextFile(`${directory}/greeting`), "hello");
- * file.close();
- * ```
- */
+/** A disk that keeps all changes in memory. The disk `below` does not change. */
 export class StillDisk extends TreeDisk<Draft> {
-  readonly #below: Disk;
-
-  /** @param below the disk that must not change */
-  constructor(below: Disk) {
+  constructor(readonly below: Disk) {
     super(new Changes(below));
-    this.#below = below;
   }
 
   override async syncDirectory(directory: string): Promise<void> {
@@ -52,7 +24,7 @@ export class StillDisk extends TreeDisk<Draft> {
   /** See {@link Disk.lock}. If the lock file does not exist, it is created in memory only. */
   override lock(path: string): Lock {
     try {
-      if (this.#below.exists(path)) return this.#below.lock(path);
+      if (this.below.exists(path)) return this.below.lock(path);
     } catch (error) {
       // No other process can write to a read-only disk, so the lock is not needed.
       if (!(error instanceof DiskError) || error.code !== "read-only") throw error;
@@ -72,35 +44,32 @@ export class StillDisk extends TreeDisk<Draft> {
   }
 
   protected override openFile(path: string, file: Draft, isWritable: boolean): DiskFile {
-    const below = file.below === null ? null : this.#below.open(file.below);
+    const below = file.below === null ? null : this.below.open(file.below);
     return new StillFile(path, file, below, isWritable);
   }
 }
 
 /** The files and directories of the real disk, with the changes that were made in memory. */
 class Changes implements Tree<Draft> {
-  readonly #below: Disk;
   /** Maps paths to the files and directories that are known in memory. The path of a removed file maps to null. */
   readonly #known = new Map<string, Entry<Draft> | null>();
 
-  constructor(below: Disk) {
-    this.#below = below;
-  }
+  constructor(readonly below: Disk) {}
 
   get(path: string): Entry<Draft> | undefined {
     const known = this.#known.get(path);
     if (known !== undefined) return known ?? undefined;
     if (path === "" || path === "/") return "directory";
-    if (!this.#below.exists(path)) return undefined;
-    if (isDirectory(this.#below, path)) return "directory";
-    const file = { changed: null, below: path, birthMs: this.#below.birthMs(path) };
+    if (!this.below.exists(path)) return undefined;
+    if (isDirectory(this.below, path)) return "directory";
+    const file = { changed: null, below: path, birthMs: this.below.birthMs(path) };
     this.#known.set(path, file);
     return file;
   }
 
   list(directory: string): string[] {
     const path = directory || ".";
-    const names = new Set(isDirectory(this.#below, path) ? this.#below.list(path) : []);
+    const names = new Set(isDirectory(this.below, path) ? this.below.list(path) : []);
     for (const [path, entry] of this.#known) {
       if (parentOf(path) !== directory) continue;
       const name = path.slice(path.lastIndexOf("/") + 1);
@@ -135,27 +104,25 @@ interface Draft {
 
 /** An open {@link Draft}. */
 class StillFile implements DiskFile {
-  readonly #draft: Draft;
-  /** The open file on the real disk. Null if the file exists only in memory. */
-  readonly #below: DiskFile | null;
-  readonly #isWritable: boolean;
   #isOpen = true;
 
-  constructor(readonly path: string, draft: Draft, below: DiskFile | null, isWritable: boolean) {
-    this.#draft = draft;
-    this.#below = below;
-    this.#isWritable = isWritable;
-  }
+  constructor(
+    readonly path: string,
+    readonly draft: Draft,
+    /** The open file on the real disk. Null if the file exists only in memory. */
+    readonly below: DiskFile | null,
+    readonly isWritable: boolean,
+  ) {}
 
   size(): number {
     this.#check();
-    return this.#draft.changed?.size ?? this.#below!.size();
+    return this.draft.changed?.size ?? this.below!.size();
   }
 
   read(into: Uint8Array, position: number): number {
     this.#check();
-    if (this.#draft.changed === null) return this.#below!.read(into, position);
-    const bytes = this.#draft.changed.view().subarray(position, position + into.length);
+    if (this.draft.changed === null) return this.below!.read(into, position);
+    const bytes = this.draft.changed.view().subarray(position, position + into.length);
     into.set(bytes);
     return bytes.length;
   }
@@ -176,7 +143,7 @@ class StillFile implements DiskFile {
 
   close(): void {
     this.#isOpen = false;
-    this.#below?.close();
+    this.below?.close();
   }
 
   [Symbol.dispose](): void {
@@ -190,14 +157,14 @@ class StillFile implements DiskFile {
   /** Return the contents, so that the caller can change them. The first call copies them to memory. */
   #edit(): GrowingBytes {
     this.#check();
-    if (!this.#isWritable) throw new DiskError("io", this.path, "the file is open for reading");
-    if (this.#draft.changed === null) {
+    if (!this.isWritable) throw new DiskError("io", this.path, "the file is open for reading only");
+    if (this.draft.changed === null) {
       const bytes = new Uint8Array(this.size());
       this.read(bytes, 0);
-      this.#draft.changed = new GrowingBytes();
-      this.#draft.changed.write(0, bytes);
+      this.draft.changed = new GrowingBytes();
+      this.draft.changed.write(0, bytes);
     }
-    return this.#draft.changed;
+    return this.draft.changed;
   }
 }
 

@@ -1,19 +1,15 @@
 /**
- * Supervisors start their children in order, watch them, restart them when they crash, and stop them in reverse
- * order.
+ * Supervisors start their children in order, watch them, restart them when they crash, and stop them in reverse order.
  *
- * The naive answer to an error deep in a long-running program is to catch it there and carry on. But nobody knows
- * which state the error has left behind, and tests rarely reach the code that catches it. Erlang's telephone
- * switches do the opposite. They let the actor crash, and a supervisor, which has no other task, starts a new one.
- * Supervisors have supervisors too. If a restart does not cure a fault, the supervisor above restarts more actors,
- * and in the end the whole process ends (J. Armstrong, "Making reliable distributed systems in the presence of
+ * The naive answer to an error deep in a long-running program is to catch it there and carry on. But nobody knows which
+ * state the error has left behind, and tests rarely reach the code that catches it. Erlang's telephone switches let the
+ * actor crash, and its supervisor starts a new one. If that does not cure the fault, the supervisor above restarts more
+ * actors, and in the end the whole process ends (J. Armstrong, "Making reliable distributed systems in the presence of
  * software errors", 2003, chapters 4 and 5).
  *
- * `restart_policy.ts` decides what to restart, and this file does it. Restarts that could affect the same child run
- * one after the other, in a queue that is called a lane. With one-for-one each child has a lane of its own;
- * otherwise all children share one lane.
- *
- * @module
+ * `restart_policy.ts` decides what to restart, and this file does it. Restarts that could affect the same child run one
+ * after the other, in a queue that is called a lane. With one-for-one each child has a lane of its own; otherwise all
+ * children share one lane.
  */
 
 import type { AnyActorSpec } from "./actor.ts";
@@ -35,9 +31,8 @@ export interface Child {
   /** Start the child. Rejects if the start fails. If the child crashes later, it calls `onCrash` once. */
   start(onCrash: (error: unknown) => void): Promise<void>;
   /**
-   * Stop the child. This may be called at any time, even while the child is starting or after it has stopped.
-   * Resolves when the child and everything that belongs to it have ended. `forGood` means that the child will not be
-   * started again.
+   * Stop the child. This may be called at any time, even while the child is starting or after it has stopped. Resolves
+   * when everything that belongs to the child has ended. `forGood`: the child will not be started again.
    */
   stop(forGood: boolean): Promise<void>;
 }
@@ -70,7 +65,7 @@ export class Supervisor implements Child {
   #stopping = true;
   #onCrash: (error: unknown) => void = () => {};
 
-  /** @param decideRestart decides what to restart; tests replace it to plant a bug */
+  /** @param decideRestart decides what to restart; tests replace it to simulate a bug */
   constructor(
     spec: RestartPolicy & { readonly name: string },
     children: readonly Child[],
@@ -141,7 +136,7 @@ export class Supervisor implements Child {
     const child = this.#children[index]?.name;
     const reason = `supervisor ${this.name} gave up: ${child} failed, and ${restarts} restarts within ` +
       `${withinMs} ms are allowed; last error: ${errorMessage(error)}`;
-    this.#stopping = true; // this ends the other lanes too; the parent then stops the children
+    this.#stopping = true; // this also ends all other restarts; the parent then stops the children
     this.#log.error(reason);
     this.#onCrash(new Error(reason, { cause: error }));
   }

@@ -4,10 +4,8 @@
  * Threads that share memory and lock it are hard to reason about. An actor (C. Hewitt, P. Bishop, R. Steiger, "A
  * Universal Modular Actor Formalism for Artificial Intelligence", IJCAI 1973) shares nothing. It handles one
  * message at a time, and answers by sending messages. A node runs on one thread, so it does not use actors for
- * parallelism. It uses them for three other reasons: a part of the node can fail and be replaced, its inputs can
- * be replayed, and a message to another machine is sent like a message to an actor of the same node.
- *
- * @module
+ * parallelism. It uses them for three other reasons: a part of the node can fail and be replaced, the messages
+ * to a part can be replayed, and a message to another machine is sent like a message to an actor of the same node.
  */
 
 import { Asks, RemoteAsker } from "./asks.ts";
@@ -37,15 +35,15 @@ export interface SystemOptions {
 export interface SystemStats {
   /** The figures of each actor, in the order in which the actors start. */
   readonly perActor: readonly ActorStats[];
-  /** Messages that no actor handled. */
+  /** How many messages no actor handled. */
   readonly deadLetters: number;
-  /** Messages and replies to other nodes that the transport did not accept. */
+  /** How many messages and replies to other nodes the transport did not accept. */
   readonly remoteLost: number;
-  /** Messages of this node whose senders still wait for a reply. */
+  /** How many messages of this node still wait for a reply. */
   readonly asksPending: number;
 }
 
-/** The actors of one node. {@link module:actors/runtime} has an example. */
+/** The actors of one node. `mod.ts` has an example. */
 export class ActorSystem {
   /**
    * Resolves when the system has ended. The reason is a text for people: `stopped`, or why the system could not
@@ -84,7 +82,7 @@ export class ActorSystem {
    * same name, or if the system was already started.
    */
   async start(root: SupervisorSpec): Promise<void> {
-    if (this.#root !== undefined || this.#ending) throw new Error("an actor system starts once");
+    if (this.#root !== undefined || this.#ending) throw new Error("this actor system was already started");
     this.#root = this.#supervisor(root);
     try {
       await this.#root.start((error) => void this.#terminate(errorMessage(error)));
@@ -113,15 +111,14 @@ export class ActorSystem {
   }
 
   /**
-   * Accept an envelope from another node. It contains either a message for an actor of this node, or the reply to a
-   * message that this node has sent.
-   *
-   * If a message cannot be delivered and its sender waits for a reply, the sender gets an error. If a reply comes
-   * from the wrong actor, or if nobody waits for it any more, this method returns `dead`. The caller must have
-   * validated the body, because a handler that throws crashes its actor.
+   * Accept an envelope from another node: a message for an actor of this node, or the reply to a message that this node
+   * has sent. If a message cannot be delivered and its sender waits for a reply, the sender gets an error. Returns
+   * `dead` if a reply comes from the wrong actor, or if nobody waits for it any more. The caller must have validated
+   * the body, because a handler that throws crashes its actor.
    */
   deliver(envelope: Envelope): TellResult {
     const { to, from, kind, body, ask } = envelope;
+    if (ask === undefined && from.actor !== "") return this.#accept(to, envelope); // no reply is expected
     if (kind === "" && ask !== undefined) return this.#host.asks.settle(envelope) ? "sent" : "dead";
     const asker = ask === undefined
       ? null
@@ -142,10 +139,7 @@ export class ActorSystem {
     };
   }
 
-  /**
-   * Crash an actor as if its handler had thrown `error`, for tests and for operators. Does nothing if the actor is
-   * already down. Throws if there is no such actor.
-   */
+  /** Crash an actor as if its handler had thrown `error`. Ignored if it is not running. Throws if it does not exist. */
   crash(actorName: string, error: Error = new Error("crashed on request")): void {
     const cell = this.#cells.get(actorName);
     if (cell === undefined) throw new Error(`there is no actor ${actorName}`);

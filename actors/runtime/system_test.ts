@@ -31,7 +31,7 @@ Deno.test("messages that pass through three actors are all handled within one mi
   await system.stop();
 });
 
-Deno.test("a handler gets the address of the actor that sent the message, if an actor did", async () => {
+Deno.test("a handler gets the address of the actor that sent the message, or `undefined` if no actor sent it", async () => {
   const diary: string[] = [];
   const { system } = await stage(oneForOne(puppet("a", diary), puppet("b", diary)));
   const senders: unknown[] = [];
@@ -311,7 +311,7 @@ Deno.test("if an actor cannot start, the system stops the other actors and repor
   await assertRejects(() => system.start(tree), Error, "boom");
   assertEquals(diary, ["a 1 up", "a 1 down"]);
   assertMatch((await system.terminated).reason, /^could not start: .*boom/);
-  await assertRejects(() => system.start(tree), Error, "once");
+  await assertRejects(() => system.start(tree), Error, "already started");
 });
 
 Deno.test("start() refuses duplicate names, empty names and actors without handlers", async () => {

@@ -1,15 +1,11 @@
 /**
  * Traces: the steps that one request takes through the cluster, and how long each step lasts.
  *
- * Each step is recorded as a span. A request carries the id of its trace and the id of the span that sent it, in
- * the format of the W3C standard "Trace Context". So the spans of several nodes form one tree (Sigelman et al.,
- * "Dapper, a Large-Scale Distributed Systems Tracing Infrastructure", 2010). If a request is not traced, this
- * module costs it only one comparison.
- *
- * An id is a prefix that differs for each process, followed by a counter. So tracing draws no random numbers, and a
- * simulated cluster behaves the same with and without tracing.
- *
- * @module
+ * Each step is recorded as a span. A request carries the id of its trace and the id of the span that sent it, in the
+ * format of the W3C standard "Trace Context". So the spans of several nodes form one tree (Sigelman et al., "Dapper, a
+ * Large-Scale Distributed Systems Tracing Infrastructure", 2010). An id is a prefix that differs for each process,
+ * followed by a counter. So tracing draws no random numbers, and a simulated cluster behaves the same with and without
+ * tracing.
  */
 
 import { concatBytes, encodeUtf8, fromHex, toHex } from "./bytes.ts";
@@ -57,9 +53,9 @@ export interface Traced {
 
 /** How many spans this node sent to a trace collector, and how many it dropped. */
 export interface TraceExportStatus {
-  /** Spans that the collector accepted. */
+  /** How many spans the collector accepted. */
   readonly exported: number;
-  /** Spans that were dropped because the collector was too slow or could not be reached. */
+  /** How many spans were dropped because the collector was too slow or could not be reached. */
   readonly dropped: number;
 }
 
@@ -101,17 +97,14 @@ export class Tracer {
   /** The index in `#spans` where the next span is stored. */
   #next = 0;
   #ids = 0;
-  /**
-   * Grows by `sample` with each request that has no trace context. At 1, the request is traced, and 1 is
-   * subtracted.
-   */
+  /** Grows by `sample` with each request that has no trace context. At 1, the request is traced and 1 is subtracted. */
   #due = 0;
   #second = 0;
   #begun = 0;
   /** The time that the wall clock showed when the monotonic clock was at 0. */
   #wallAtZeroMs = 0;
 
-  /** Create a tracer. `node` is the node's name in spans, and `process` a text that no other process has. */
+  /** Create a tracer. `node` is the node's name in spans. `process` is a text that differs for each process. */
   constructor(options: { readonly node: string; readonly process: string; readonly clock: Clock }) {
     const { node, process, clock } = options;
     this.#node = node;
@@ -185,9 +178,8 @@ export class Tracer {
 
   /**
    * Convert a monotonic time to a wall time. Spans take their time from the monotonic clock, because the wall clock
-   * may jump and shows only whole milliseconds. Each call computes which wall time belongs to the monotonic time 0.
-   * The wall clock rounds down, so the computed time is up to a millisecond too small, and the greatest one so far is
-   * the most exact.
+   * may jump and shows only whole milliseconds. Each call estimates the wall time at the monotonic time 0. The
+   * wall clock rounds down, so the greatest estimate so far is the most exact.
    */
   #wallMs(now: number): number {
     const wallAtZeroMs = this.#clock.wall() - now;

@@ -1,10 +1,6 @@
 /**
- * The code that all disks in memory share: the names of files and directories, and file contents that can grow.
- *
- * Names work as in POSIX. A file may have several names, and an open file can still be used when all its names have
- * been removed.
- *
- * @module
+ * The code that all disks in memory share. Names work as in POSIX: a file may have several names, and an open file can
+ * still be used when all its names have been removed.
  */
 
 import { type Disk, DiskError, type DiskFile, type Lock, type OpenOptions } from "./environment.ts";
@@ -19,7 +15,7 @@ export interface Tree<File> {
   list(directory: string): string[];
   set(path: string, entry: Entry<File>): void;
   delete(path: string): void;
-  /** Rename a file. If another file already has the name `to`, it loses this name. */
+  /** Rename a file. If another file already has the name `to`, that file loses the name. */
   rename(from: string, to: string, file: File): void;
 }
 
@@ -82,7 +78,7 @@ export abstract class TreeDisk<File extends { readonly birthMs: number | null }>
     const entry = this.#entryAt(from);
     const target = this.#placeAt(to);
     const replaced = this.tree.get(target);
-    if (entry === "directory") throw new DiskError("io", from, "directories are not renamed here");
+    if (entry === "directory") throw new DiskError("io", from, "this disk cannot rename directories");
     if (replaced === "directory") throw new DiskError("io", to, "is a directory");
     // As POSIX demands, nothing happens if both names refer to the same file.
     if (replaced !== entry) this.tree.rename(this.normalize(from), target, entry);
@@ -158,11 +154,11 @@ export abstract class TreeDisk<File extends { readonly birthMs: number | null }>
 
 /** Bytes that can be written at any position. Bytes that were never written are zero. */
 export class GrowingBytes {
-  /** How many bytes there are. */
+  /** The size of the contents in bytes. */
   size = 0;
   #bytes = new Uint8Array(0);
 
-  /** The bytes. The array is valid only until the next change. */
+  /** Returns the contents. The array is valid only until the next change. */
   view(): Uint8Array {
     return this.#bytes.subarray(0, this.size);
   }

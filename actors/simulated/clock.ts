@@ -9,9 +9,9 @@ import type { Events, Process } from "./events.ts";
 /** Wall time when a simulation begins: 1 January 2026. */
 const EPOCH_MS = 1_767_225_600_000;
 
-/** It keeps running when a process on the machine ends. */
+/** The clock of one simulated machine. It keeps running when a process on the machine ends. */
 export class SimulatedClock {
-  /** How far wall time is ahead of true time. A change makes it jump. */
+  /** How far wall time is ahead of true time. If this changes, wall time jumps. */
   skewMs = 0;
 
   readonly #events: Events;
@@ -30,14 +30,14 @@ export class SimulatedClock {
   }
 
   set rate(rate: number) {
-    if (!(rate > 0)) throw new RangeError(`a clock cannot run at ${rate}`);
-    if (rate === this.#rate) return; // computing the time anew could round it differently
+    if (!(rate > 0)) throw new RangeError(`the speed of a clock must be above 0, not ${rate}`);
+    if (rate === this.#rate) return; // otherwise, the time could change by a rounding error
     this.#elapsed = this.#monotonic();
     this.#since = this.#events.now;
     this.#rate = rate;
   }
 
-  /** The clock of a process. Each has another origin, so that tests find code that compares their times. */
+  /** Create the clock of a process. Its monotonic time is shifted by `originMs`, which differs for each process. */
   forProcess(process: Process, originMs: number): Clock {
     return {
       now: () => originMs + this.#monotonic(),

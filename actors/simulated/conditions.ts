@@ -1,6 +1,6 @@
 /**
- * Computes the settings of all links, disks, sockets and clocks from the faults under way. Pure. If several faults of
- * the same kind are under way, only the first one counts. But a direction is cut if any network partition cuts it.
+ * Computes the settings of all links, disks, sockets and clocks from the faults under way. If several faults of the
+ * same kind are under way, only the first one has an effect. Network partitions differ: all of them have an effect.
  */
 
 import { DiskFaults } from "./disk.ts";
@@ -10,7 +10,7 @@ import type { SocketFaults } from "./network.ts";
 
 export type Way = readonly [from: string, to: string];
 
-/** The amount of the first fault of this kind; 0 if there is none. */
+/** How severe the first fault of this kind is; 0 if there is none. */
 export function amountOf(faults: readonly Fault[], kind: FaultKind): number {
   return faults.find((fault) => fault.kind === kind)?.amount ?? 0;
 }
@@ -29,8 +29,8 @@ export function linkFaults(active: readonly Fault[]): LinkFaults {
 }
 
 /**
- * A `no-space` fault leaves a few free bytes on the disk. The settings are computed again during the fault, when files
- * may have grown. Pass the present size limit as `capacityBytes`, so that the limit does not rise with them.
+ * The settings of a disk that has the faults `own`. A `no-space` fault limits the size of the disk to a little above
+ * `usedBytes`. Pass the present limit as `capacityBytes`: the limit must not rise when files grow during the fault.
  */
 export function diskFaults(own: readonly Fault[], usedBytes: number, capacityBytes: number): DiskFaults {
   const healthy = new DiskFaults();
@@ -78,7 +78,7 @@ export function cutsOf(
     case "majority":
       return [...between(own, others), ...between(others, own)];
     case "bridge": {
-      const rest = others.slice(1); // the first of the other machines reaches both sides
+      const rest = others.slice(1); // the first machine in `others` still reaches both sides
       return [...between(own, rest), ...between(rest, own)];
     }
     case "ring":

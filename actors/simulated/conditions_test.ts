@@ -20,7 +20,7 @@ function cuts(one: Fault): string[] {
   return cutsOf(one, MACHINES, ["guest"]).map(([from, to]) => from + to).sort();
 }
 
-Deno.test("a one-way partition cuts one direction between a node and the others, with or without clients", () => {
+Deno.test("a one-way partition cuts one direction between a node and all others, and in some cases also between the node and clients", () => {
   assertEquals(cuts(fault("one-way", [0])), ["ab", "ac", "ad", "ae"]);
   assertEquals(cuts(fault("one-way", [0], { draw: 1 })), ["ba", "ca", "da", "ea"]);
   assertEquals(cuts(fault("one-way", [0], { amount: 1 })), ["ab", "ac", "ad", "ae", "aguest"]);
@@ -33,7 +33,7 @@ Deno.test("two-way and majority partitions cut both directions between two sides
   assert(!halves.includes("ab") && !halves.includes("cd"));
 });
 
-Deno.test("in a ring each node reaches only its two neighbours; in a bridge one node reaches both halves", () => {
+Deno.test("a `ring` partition lets each node reach only its two neighbours; a `bridge` lets one node reach both halves", () => {
   const ring = cuts(fault("ring", []));
   assertEquals(ring, ["ac", "ad", "bd", "be", "ca", "ce", "da", "db", "eb", "ec"]);
   const bridge = cuts(fault("bridge", [0, 1]));

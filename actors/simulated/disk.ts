@@ -2,8 +2,8 @@
  * A disk that fails as real disks do.
  *
  * The disk belongs to a machine and outlives the processes on it. If a process is killed, the next one finds everything
- * that it wrote. A power cut ({@link SimulatedDisk.crash}) may lose data that was not synced: see `file.ts` and
- * `names.ts`.
+ * that the killed one wrote. A power cut ({@link SimulatedDisk.crash}) may lose data that was not synced: see `file.ts`
+ * and `names.ts`.
  */
 
 import { encodeUtf8 } from "../runtime/bytes.ts";
@@ -18,23 +18,23 @@ import type { SimulatedRandom } from "./random.ts";
 
 export type { DiskOperation };
 
-/** The faults of a disk; at first none. Rates are probabilities per call. */
+/** The faults of a disk. By default it has none. Rates are probabilities per call. */
 export class DiskFaults {
-  /** A read fails with `io`. */
+  /** The probability that a read fails with `io`. */
   readErrorRate = 0;
-  /** A write fails with `io` and writes nothing. */
+  /** The probability that a write fails with `io` and writes nothing. */
   writeErrorRate = 0;
-  /** A write takes only a part of its bytes. */
+  /** The probability that a write stores only the first part of its bytes. */
   shortWriteRate = 0;
-  /** A sync fails. Part of the data is lost, but reads show this only after the next crash. */
+  /** The probability that a sync fails. Then part of the data is lost, but reads show this only after a crash. */
   syncErrorRate = 0;
-  /** A read returns data with one flipped bit. The data on the disk is intact. */
+  /** The probability that a read returns data with one flipped bit. The data on the disk stays intact. */
   bitFlipRate = 0;
-  /** A read returns data from another position in the file. */
+  /** The probability that a read returns data from another position in the file. */
   misdirectedReadRate = 0;
-  /** A write goes to another position in the file. */
+  /** The probability that a write goes to another position in the file. */
   misdirectedWriteRate = 0;
-  /** There is no file descriptor for `open`, `lock`, `list` or `syncDirectory`. */
+  /** The probability that `open`, `lock`, `list` or `syncDirectory` fails because no file descriptor is left. */
   exhaustedRate = 0;
   /** The size of the disk. Near the limit writes are short, and at the limit they fail with `no-space`. */
   capacityBytes: number = Infinity;
@@ -53,7 +53,7 @@ export type DiskSnapshot = ReadonlyMap<string, Uint8Array | null>;
 export class SimulatedDisk {
   /** Change these fields to inject faults. */
   readonly faults: DiskFaults = new DiskFaults();
-  /** Called before each operation, which does not happen if this ends the process or throws a {@link DiskError}. */
+  /** Called before each operation. To make it fail, this function may throw a {@link DiskError} or end the process. */
   beforeEach: ((operation: DiskOperation, path: string) => void) | null = null;
 
   readonly #events: Events;
@@ -77,7 +77,7 @@ export class SimulatedDisk {
     }
   }
 
-  /** Throws while a process uses the disk. */
+  /** Delete everything on the disk. Throws while a process uses the disk. */
   wipe(): void {
     this.restore(new Map());
   }
@@ -90,9 +90,9 @@ export class SimulatedDisk {
     );
   }
 
-  /** The restored contents are durable at once. Throws while a process uses the disk. */
+  /** Replace the contents of the disk. The new contents are durable at once. Throws while a process uses the disk. */
   restore(snapshot: DiskSnapshot): void {
-    if (this.#user?.alive) throw new Error("kill the process before its disk is exchanged");
+    if (this.#user?.alive) throw new Error("a process uses this disk: kill it first");
     this.#names = new Names();
     for (const [path, bytes] of snapshot) {
       this.#names.set(path, bytes ? SimulatedFile.of(bytes, this.#events.now) : "directory");
@@ -102,7 +102,7 @@ export class SimulatedDisk {
     }
   }
 
-  /** No disk call reports an error. */
+  /** Flip one bit of a file, as a worn disk does. No disk call reports an error. */
   flipBit(path: string, position: number, bit = 0): void {
     const file = this.#names.get(normalize(path));
     if (file instanceof SimulatedFile) file.flipBit(position, bit);
@@ -130,7 +130,7 @@ export class SimulatedDisk {
     return crc;
   }
 
-  /** All calls fail once the process has ended. */
+  /** The disk, as one process uses it. All calls fail once the process has ended. */
   forProcess(process: Process): Disk {
     this.#user = process;
     const guard = (operation: DiskOperation, path: string) => {

@@ -402,7 +402,7 @@ Deno.test("simulated disk: restore() brings back old contents, wipe() removes al
   const { simulation, file, hardware } = await machine({});
   const old = hardware.snapshot();
   file.truncate(1);
-  assertThrows(() => hardware.restore(old), Error, "kill the process");
+  assertThrows(() => hardware.restore(old), Error, "kill it first");
   simulation.killNode("n");
   hardware.restore(old);
   simulation.crashNode("n");

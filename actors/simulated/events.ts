@@ -44,7 +44,7 @@ export interface Scheduled {
   task: (() => void) | null;
 }
 
-/** If this many events run while time stands still, the code is probably in an endless loop. */
+/** If this many events run while simulated time stands still, the code is probably in an endless loop. */
 const STANDSTILL = 100_000;
 const TRACE_LINES = 100;
 
@@ -69,7 +69,7 @@ export class Events {
     return [...this.#trace.slice(oldest), ...this.#trace.slice(0, oldest)];
   }
 
-  /** `label` describes the event in the trace, with the checksum of its data if it has any. */
+  /** Run `task` after a delay. `label` describes the event in the trace, with a checksum if the event carries data. */
   schedule(delayMs: number, owner: Process | null, label: string, task: () => void): Timer {
     const delay = delayMs > 0 ? delayMs : 0;
     const event: Scheduled = { at: this.now + delay, sequence: this.#sequence++, owner, label, task };
@@ -108,20 +108,20 @@ export class Events {
     }
   }
 
-  /** Whether an event is scheduled for a running process. Only machines that `isMeant` accepts are considered. */
+  /** Whether an event is scheduled for a running process on a machine for which `isMeant` returns true. */
   isAwaited(isMeant: (machine: string) => boolean): boolean {
     return this.#heap.some(({ owner, task }) =>
       task !== null && owner?.alive === true && isMeant(owner.node)
     );
   }
 
-  /** Call this only when all microtasks of the last event have run. */
+  /** Run the next event. Call this only when all microtasks of the last event have run. */
   step(): void {
     if (this.nextAt() === null) return;
     const event = this.#pop();
     if (event.at > this.now) this.#sinceAdvance = 0;
     else if (++this.#sinceAdvance > STANDSTILL) {
-      throw new Error(`time stands still at ${this.now} ms: ${this.trace().slice(-5).join("; ")}`);
+      throw new Error(`time stands still at ${this.now} ms; events: ${this.trace().slice(-5).join("; ")}`);
     }
     this.now = event.at;
     const { owner } = event;

@@ -1,6 +1,5 @@
 /**
- * The kinds of faults that a simulated cluster may meet. `timetable.ts` chooses faults at random, and
- * `net/cluster/nemesis.ts` causes them.
+ * The kinds of faults of a simulated cluster. `timetable.ts` chooses them, and `net/cluster/nemesis.ts` causes them.
  */
 
 import { exact, integer, list, oneOf, real, type Shape, ShapeError } from "../runtime/shape.ts";
@@ -12,14 +11,14 @@ export type KindFacts = {
   readonly on: "one" | "some" | "all";
   /** The unit of `Fault.amount`, for people. Empty if this kind of fault does not use the amount. */
   readonly unit: string;
-  /** The amounts that a fault of this kind may have. */
+  /** The amounts that are valid in a fault that a person writes by hand. */
   readonly range: readonly [least: number, most: number];
-  /** The amounts of random faults. */
+  /** The amount of a random fault is drawn from this range. */
   readonly amount: readonly [low: number, high: number];
   readonly lastsMs: readonly [low: number, high: number];
-  /** Whether the node may lose synced data. In a run, such faults all hit the same node. */
+  /** Whether the node may lose synced data. In each run only one node has such faults, so other replicas survive. */
   readonly loses?: true;
-  /** When the fault stops the process: all the time, or at its beginning or end. */
+  /** Whether the process is down during the fault, or is restarted at the beginning or the end of the fault. */
   readonly process?: "down" | "restarted first" | "restarted last";
   /** Whether the fault is a request to change the members of the cluster. */
   readonly isMembership?: true;
@@ -44,49 +43,15 @@ const LOSS = { ...DOWN, lastsMs: [10, 2_000], loses: true } as const;
 const MEMBERSHIP_CHANGE = { ...NO_AMOUNT, lastsMs: [1, 2], isMembership: true } as const;
 const LOST_MEMBER = { ...MEMBERSHIP_CHANGE, loses: true } as const;
 
-/** See {@link FAULTS}. */
+/** The names of the kinds of faults, in the order of {@link FAULTS}, which describes them. */
 export type FaultKind =
-  | "loss"
-  | "delay"
-  | "duplicate"
-  | "reorder"
-  | "reset"
-  | "scan"
-  | "one-way"
-  | "two-way"
-  | "majority"
-  | "ring"
-  | "bridge"
-  | "kill"
-  | "power"
-  | "all-power"
-  | "pause"
-  | "crash"
-  | "slow-node"
-  | "clock-skew"
-  | "clock-jump"
-  | "clock-drift"
-  | "slow-disk"
-  | "no-space"
-  | "no-descriptor"
-  | "sync-error"
-  | "write-error"
-  | "short-write"
-  | "read-error"
-  | "bit-flip"
-  | "misdirected-read"
-  | "misdirected-write"
-  | "bit-rot"
-  | "wipe"
-  | "restore"
-  | "join"
-  | "stop"
-  | "move"
-  | "leave"
-  | "force-remove"
-  | "replace"
-  | "cancel"
-  | "succeed";
+  | ("loss" | "delay" | "duplicate" | "reorder" | "reset" | "scan")
+  | ("one-way" | "two-way" | "majority" | "ring" | "bridge")
+  | ("kill" | "power" | "all-power" | "pause" | "crash" | "slow-node")
+  | ("clock-skew" | "clock-jump" | "clock-drift")
+  | ("slow-disk" | "no-space" | "no-descriptor" | "sync-error" | "write-error" | "short-write" | "read-error")
+  | ("bit-flip" | "misdirected-read" | "misdirected-write" | "bit-rot" | "wipe" | "restore")
+  | ("join" | "stop" | "move" | "leave" | "force-remove" | "replace" | "cancel" | "succeed");
 
 /** All kinds of faults, with their properties. */
 export const FAULTS: Readonly<Record<FaultKind, KindFacts>> = {
@@ -98,11 +63,11 @@ export const FAULTS: Readonly<Record<FaultKind, KindFacts>> = {
   "reset": { ...CHANCE, what: "connections break", on: "all", amount: [0.001, 0.02] },
   "scan": { ...CHANCE, what: "connections are reset before they are accepted", amount: [0.1, 0.95] },
   // Network partitions.
-  "one-way": { ...CUT_OFF, what: "a node hears nobody, or nobody hears it" },
+  "one-way": { ...CUT_OFF, what: "a node receives nothing, or nobody hears it" },
   "two-way": { ...CUT_OFF, what: "a node is cut off, from the others or from everyone" },
   "majority": { ...PARTITION, what: "two groups of nodes", on: "some" },
   "ring": { ...PARTITION, what: "a node reaches its two neighbours only", on: "all" },
-  "bridge": { ...PARTITION, what: "two halves, and one node in both", on: "some" },
+  "bridge": { ...PARTITION, what: "two halves, and one node that reaches both", on: "some" },
   // Faults of processes and machines.
   "kill": { ...DOWN, what: "kill -9, then a restart" },
   "power": { ...DOWN, what: "a power cut" },
@@ -111,7 +76,7 @@ export const FAULTS: Readonly<Record<FaultKind, KindFacts>> = {
   "crash": { ...NO_AMOUNT, what: "an actor throws", lastsMs: [1, 2] },
   "slow-node": {
     ...DELAY,
-    what: "every event takes so many ms of its time",
+    what: "every event takes this many ms",
     range: [0, 1_000],
     amount: [0.1, 2],
     lastsMs: [200, 5_000],
@@ -138,7 +103,7 @@ export const FAULTS: Readonly<Record<FaultKind, KindFacts>> = {
     lastsMs: [500, 20_000],
   },
   // Faults of disks.
-  "slow-disk": { ...DELAY, what: "a sync takes so many ms", amount: [20, 1_500] },
+  "slow-disk": { ...DELAY, what: "a sync takes this many ms", amount: [20, 1_500] },
   "no-space": {
     what: "the disk is full",
     on: "one",
@@ -155,15 +120,15 @@ export const FAULTS: Readonly<Record<FaultKind, KindFacts>> = {
   },
   "sync-error": { ...FAILING_WRITES, what: "syncs fail", amount: [0.02, 1] },
   "write-error": { ...FAILING_WRITES, what: "writes fail with EIO", amount: [0.02, 1] },
-  "short-write": { ...CHANCE, what: "writes take a part of their bytes", amount: [0.1, 1] },
+  "short-write": { ...CHANCE, what: "writes store a part of their bytes", amount: [0.1, 1] },
   "read-error": {
     ...FAILING_READS,
-    what: "a restart under reads that fail",
+    what: "a restart while reads fail",
     amount: [0.02, 0.5],
     lastsMs: [50, 3_000],
   },
-  "bit-flip": { ...WRONG_READS, what: "a restart under reads with a bit flipped" },
-  "misdirected-read": { ...WRONG_READS, what: "a restart under reads from another place" },
+  "bit-flip": { ...WRONG_READS, what: "a restart while reads return a wrong bit" },
+  "misdirected-read": { ...WRONG_READS, what: "a restart while reads return other data" },
   "misdirected-write": {
     ...FAILING_WRITES,
     what: "writes land in another place, then a restart",
@@ -179,18 +144,18 @@ export const FAULTS: Readonly<Record<FaultKind, KindFacts>> = {
     amount: [1, 5],
     lastsMs: [10, 1_000],
   },
-  "wipe": { ...LOSS, what: "the store is gone, then a restart" },
+  "wipe": { ...LOSS, what: "the store loses all data, then a restart" },
   "restore": { ...LOSS, what: "an older copy of the disk is put back, then a restart" },
   // Changes of the members, and other actions of an operator.
   "join": { ...MEMBERSHIP_CHANGE, what: "a node asks to be a member" },
   "stop": { ...DOWN, what: "SIGTERM, then a restart" },
   "move": { ...DOWN, what: "kill -9, then a restart at another address" },
-  "leave": { ...MEMBERSHIP_CHANGE, what: "a member hands over what it has, and goes" },
+  "leave": { ...MEMBERSHIP_CHANGE, what: "a member hands over its data, and leaves" },
   "force-remove": { ...LOST_MEMBER, what: "a machine is lost, and removed by force" },
-  "replace": { ...LOST_MEMBER, what: "a machine is lost, and the second node takes its place" },
-  "cancel": { ...MEMBERSHIP_CHANGE, what: "a membership change is given up" },
+  "replace": { ...LOST_MEMBER, what: "a machine is lost, and a new node takes its place" },
+  "cancel": { ...MEMBERSHIP_CHANGE, what: "a membership change is cancelled" },
   // This may lose data, because the old member may be down when it should hand over its data.
-  "succeed": { ...LOST_MEMBER, what: "a member hands all it has to the second node, and goes" },
+  "succeed": { ...LOST_MEMBER, what: "a member hands its data to a new node, and leaves" },
 };
 
 /** All kinds of faults, as a list. */
@@ -203,18 +168,18 @@ export const MEMBERSHIP: ReadonlySet<FaultKind> = new Set(
 /** One fault in a timetable. */
 export type Fault = {
   readonly kind: FaultKind;
-  /** When the fault begins, after the start of the timetable. */
+  /** When the fault begins, in milliseconds after the start of the timetable. */
   readonly atMs: number;
   readonly lastsMs: number;
   /** The indexes of the nodes that the fault hits. Empty: the whole cluster. */
   readonly nodes: readonly number[];
   /** How severe the fault is, in the unit of its kind. */
   readonly amount: number;
-  /** The seed for other random choices, so that they do not change when other faults are removed. */
+  /** The seed for the random choices of this fault, so that they do not depend on the other faults. */
   readonly draw: number;
 };
 
-/** The nodes that lose data because of a fault. The second node of `replace` and `succeed` is new and loses nothing. */
+/** The nodes that lose data because of a fault. In `replace` and `succeed`, the second node is new and has no data. */
 export function losersOf<T>({ kind, nodes }: { kind: FaultKind; nodes: readonly T[] }): readonly T[] {
   return kind === "replace" || kind === "succeed" ? nodes.slice(0, 1) : nodes;
 }
@@ -224,7 +189,7 @@ export function describeFault({ kind, nodes, lastsMs, amount }: Fault): string {
   return `${kind}${who} (${amount}) for ${lastsMs} ms`;
 }
 
-/** Checks a fault that a person wrote by hand. `time` checks {@link Fault.atMs} and {@link Fault.lastsMs}. */
+/** Checks a fault that a person wrote by hand. `time` checks its fields `atMs` and `lastsMs`. */
 export function faultShape(machines: number, time: Shape<number>): Shape<Fault> {
   const fields = exact({
     kind: oneOf(...FAULT_KINDS),

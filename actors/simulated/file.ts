@@ -1,10 +1,9 @@
 /**
  * The contents of a file, kept twice: as readers see them, and as they would be after a power cut.
  *
- * In a naive model, a crash cuts the file after the last synced byte. Real disks do worse. The page cache writes
- * sectors to the disk in any order. So after a crash the disk may have any subset of the sectors written since the last
- * sync, each in any version that it had since then. The length of the file is written separately, and a sector may be
- * half written.
+ * Real disks write the sectors of the page cache in any order. So after a crash the disk may have any subset of the
+ * sectors written since the last sync, each in any version that it had since then. The length of the file is written
+ * separately, and a sector may be half written.
  *
  * A failed sync is worse still (Rebello et al., "Can Applications Recover from fsync Failures?", 2020). The kernel
  * marks the pages as clean, although they are not on the disk. Reads still return the pages, later syncs succeed
@@ -27,10 +26,13 @@ type Change =
   }
   | { readonly kind: "truncate"; readonly sequence: number; readonly sizeBytes: number };
 
-/** The unsynced changes that survive a crash: none, all, only the first ones, or also random sectors of others. */
+/** The unsynced changes that survive a crash: none, all, the first ones, or the first ones and random sectors. */
 export type Fate = "lost" | "kept" | "torn" | "reordered";
 
 const FATES = ["lost", "kept", "torn", "reordered"] as const;
+
+/** Some bytes of a sector. `moment` is the index of the change that wrote them. */
+type Piece = { readonly moment: number; readonly at: number; readonly bytes: Uint8Array };
 
 export class SimulatedFile {
   #visible = new GrowingBytes();
@@ -64,12 +66,12 @@ export class SimulatedFile {
     this.#change({ kind: "truncate", sequence: ++this.#sequence, sizeBytes });
   }
 
-  /** A number that stands for all changes so far. */
+  /** The number of the last change. A sync that begins now makes the changes up to this number durable. */
   mark(): number {
     return this.#sequence;
   }
 
-  /** Called when a sync that began at `mark` has succeeded. */
+  /** Called after a successful sync. `mark` is what {@link SimulatedFile.mark} returned when the sync began. */
   synced(mark: number): void {
     for (const change of this.#take(mark)) apply(this.#durable, change);
   }
@@ -117,16 +119,13 @@ export class SimulatedFile {
     return fate;
   }
 
-  /** Write each sector as it was at a random moment. Ignore the first truncation and all changes after it. */
+  /** Write each sector as it was after a random number of changes. A truncation and all changes after it are lost. */
   #scatter(changes: readonly Change[], random: SimulatedRandom): void {
     const truncation = changes.findIndex((change) => change.kind === "truncate");
     const writes = truncation < 0 ? changes : changes.slice(0, truncation);
     let size = this.#durable.size; // the file also gets the size that it had at a random moment
     const sizeMoment = random.integer(writes.length + 1);
-    const pieces = new Map<
-      number,
-      { readonly moment: number; readonly at: number; readonly bytes: Uint8Array }[]
-    >();
+    const pieces = new Map<number, Piece[]>();
     writes.forEach((change, moment) => {
       if (change.kind !== "write") return;
       const end = change.position + change.bytes.length;
@@ -147,10 +146,7 @@ export class SimulatedFile {
   }
 
   /** Write the pieces of one sector. In one of ten cases only the first bytes are written. */
-  #writeBack(
-    pieces: readonly { readonly at: number; readonly bytes: Uint8Array }[],
-    random: SimulatedRandom,
-  ): void {
+  #writeBack(pieces: readonly Piece[], random: SimulatedRandom): void {
     if (pieces.length === 0) return;
     const start = Math.min(...pieces.map(({ at }) => at));
     const end = Math.max(...pieces.map(({ at, bytes }) => at + bytes.length));

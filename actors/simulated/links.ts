@@ -1,12 +1,11 @@
 /**
  * Carries data from one machine to another: late, not at all, twice, or out of order.
  *
- * A network partition behaves as it does with TCP: data that arrives while a direction is cut is held, and is delivered
- * in order when the direction is mended. By then the requests that needed it have usually timed out.
+ * While a network partition cuts the path from one machine to another, data on this path is held, as with TCP. When the
+ * partition ends, the data is delivered in order. By then the requests that needed the data have usually timed out.
  *
- * Loss, duplicates and reordering affect whole units. A unit is the data of one `write` call. A real TCP connection
- * does not have these faults. They simulate messages that get lost without an error, because a connection breaks, a
- * buffer is full or a peer restarts.
+ * Loss, duplicates and reordering affect whole units: the data of one `write` call. A real TCP connection does not have
+ * these faults. They simulate messages that get lost because a connection breaks, a buffer is full or a peer restarts.
  */
 
 import type { Events } from "./events.ts";
@@ -14,47 +13,40 @@ import type { SimulatedRandom } from "./random.ts";
 
 /** The faults on the way from one machine to another. Rates are the probabilities for the data of each `write` call. */
 export class LinkFaults {
-  /** The shortest delay. */
+  /** The shortest time that data takes. */
   delayMinMs = 0.05;
-  /** The longest delay of data that is not slow. */
+  /** The longest time that data takes if it is not slow. */
   delayMaxMs = 0.5;
-  /** The data is slow, and later data has to wait for it. */
+  /** The probability that data is slow. Later data of the same connection has to wait for it. */
   slowRate = 0;
   /** The longest additional delay of slow data. */
   slowMs = 0;
-  /** The data never arrives. */
+  /** The probability that data never arrives. */
   lossRate = 0;
-  /** The data arrives twice. */
+  /** The probability that data arrives twice. */
   duplicateRate = 0;
-  /** Later data overtakes the data. */
+  /** The probability that data is overtaken by later data. */
   reorderRate = 0;
-  /** The connection breaks instead of carrying the data. */
+  /** The probability that the connection breaks instead of carrying the data. */
   resetRate = 0;
 }
 
-/** `unit` arrives in order, `lost` never arrives, `stray` arrives out of order, and `again` is a duplicate. */
+/** Messages that open or end a connection, and data: in order (`unit`), lost, out of order (`stray`) or repeated. */
 export type Travelling =
-  | "connect"
-  | "welcome"
-  | "refuse"
-  | "unit"
-  | "lost"
-  | "stray"
-  | "again"
-  | "end"
-  | "reset";
+  | ("connect" | "welcome" | "refuse" | "end" | "reset")
+  | ("unit" | "lost" | "stray" | "again");
 
-/** One message between two machines, as an observer sees it. Times are true simulated times. */
+/** One message between two machines, as an observer sees it. Its times do not depend on the machines' clocks. */
 export type SeenMessage = {
   readonly connection: number;
   readonly from: string;
-  /** The receiving machine, or the host name that was tried. */
+  /** The receiving machine. If no machine has the requested host name, this is the host name. */
   readonly to: string;
   readonly what: Travelling;
   /** Do not change these bytes: the receiver reads the same array. */
   readonly bytes: Uint8Array;
   readonly sentMs: number;
-  /** When the message arrived, or would have arrived. Infinity before that. */
+  /** When the message arrived, or would have arrived if it was not lost. Infinity before that time. */
   arrivedMs: number;
   held: boolean;
 };
@@ -69,12 +61,12 @@ export interface Lane {
   lastArrival: number;
 }
 
-/** One direction between two machines. */
+/** The path from one machine to another. */
 interface Link {
-  /** Null if the link has the same faults as all others. */
+  /** The faults of this link only. Null if it has the same faults as all others. */
   faults: LinkFaults | null;
   cut: boolean;
-  /** Messages that wait because the direction is cut. */
+  /** Messages that wait until the network partition between the two machines ends. */
   readonly held: (() => void)[];
   readonly random: SimulatedRandom;
 }
@@ -87,7 +79,7 @@ export interface Detail {
 export const NO_DETAIL: Detail = { label: "", bytes: new Uint8Array(0) };
 
 export class Links {
-  /** The faults of every link that has none of its own. The link from a machine to itself does not use them. */
+  /** The faults of all links without settings of their own. They do not affect data from a machine to itself. */
   readonly faults: LinkFaults = new LinkFaults();
 
   /** Maps each sending machine to its links, by receiving machine. */
@@ -111,7 +103,7 @@ export class Links {
     if (from !== to) this.#link(from, to).cut = true;
   }
 
-  /** Data that was held during the cut arrives now. */
+  /** End the network partition in this direction. The data that was held during the partition arrives now. */
   mend(from: string, to: string): void {
     const link = this.#link(from, to);
     if (!link.cut) return;
@@ -131,7 +123,7 @@ export class Links {
     }
   }
 
-  /** Run `task` when the message arrives, after all earlier messages of the same lane. */
+  /** Run `task` when the message arrives, after all earlier messages in the same direction of the connection. */
   travel(lane: Lane, what: Travelling, task: () => void, detail: Detail = NO_DETAIL): void {
     const arrival = Math.max(lane.lastArrival, this.events.now + this.#delayMs(lane));
     lane.lastArrival = arrival;

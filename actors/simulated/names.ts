@@ -4,8 +4,8 @@
  *
  * Creating, renaming or removing a file changes its directory. The change is durable only when the directory is synced;
  * it is not enough to sync the file (Pillai et al., "All File Systems Are Not Created Equal", 2014). If the machine
- * crashes before the sync, each directory keeps only a random number of its first changes. A rename from one directory
- * to another is atomic: after a crash it has happened in both or in neither.
+ * crashes before the sync, each directory may lose some or all of its latest changes. A rename from one directory to
+ * another is atomic: after a crash it has happened in both or in neither.
  */
 
 import { type Entry as AnyEntry, parentOf, type Tree } from "../runtime/tree_disk.ts";
@@ -68,12 +68,12 @@ export class Names implements Tree<SimulatedFile> {
     this.#change({ sequence: ++this.#sequence, directories, from, to, entry });
   }
 
-  /** A number that stands for all changes so far. */
+  /** The number of the last change. A sync that begins now makes the changes up to this number durable. */
   mark(): number {
     return this.#sequence;
   }
 
-  /** Called when a sync of `directory` that began at `mark` has succeeded. */
+  /** Called after a successful sync of `directory`. `mark` is what {@link Names.mark} returned when the sync began. */
   synced(directory: string, mark: number): void {
     this.#commit(new Map([[directory, mark]]));
   }
@@ -97,8 +97,8 @@ export class Names implements Tree<SimulatedFile> {
   }
 
   /**
-   * Makes the changes of each directory durable up to its number in `moments`. If one of them is a rename between two
-   * directories, the earlier changes of the other directory become durable too.
+   * Make changes durable. `moments` maps each directory to the number of its last change that becomes durable. If one
+   * of these changes moves a file to another directory, all earlier changes of both directories become durable as well.
    */
   #commit(moments: Map<string, number>): void {
     const kept = new Set<Change>();

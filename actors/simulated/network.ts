@@ -1,5 +1,5 @@
 /**
- * The simulated network. The machine `node1` has the host name `node1.invalid`, and 127.0.0.1 is the machine itself.
+ * The simulated network. The machine `node1` has the host name `node1.invalid`, and reaches itself at 127.0.0.1.
  *
  * While a process is paused, the kernel of its machine still accepts connections and data for it. Connections are
  * refused or reset only when the process has ended.
@@ -24,15 +24,15 @@ const FIRST_EPHEMERAL_PORT = 49152;
 
 /** The faults of one machine's sockets. Rates are probabilities per call. */
 export interface SocketFaults {
-  /** No file descriptor is left. Then connecting and accepting fail with `exhausted`. */
+  /** The probability that connecting or accepting fails because no file descriptor is left. */
   exhaustedRate: number;
-  /** A connection is reset before it is accepted, as a port scanner does it. */
+  /** The probability that the client resets a connection before it is accepted, as port scanners do. */
   scanRate: number;
 }
 
 /** The network between all machines. */
 export class SimulatedNetwork {
-  /** The faults between any two machines, except those with faults of their own. */
+  /** The faults of all links, except those for which {@link SimulatedNetwork.link} was called. */
   readonly faults: LinkFaults;
   /** On connections to these ports, such as the Redis port, nothing is lost, sent twice or reordered. */
   readonly orderedPorts: Set<number> = new Set();
@@ -58,19 +58,19 @@ export class SimulatedNetwork {
     this.faults = this.#links.faults;
   }
 
-  /** The faults of one link, to be changed. Then {@link SimulatedNetwork.faults} no longer applies to it. */
+  /** Returns the faults of one link, to change them. {@link SimulatedNetwork.faults} no longer affects this link. */
   link(from: string, to: string): LinkFaults {
     return this.#links.own(from, to);
   }
 
-  /** The faults of a machine's sockets, to be changed. */
+  /** The faults of a machine's sockets. Change them to inject faults. */
   sockets(node: string): SocketFaults {
     let faults = this.#sockets.get(node);
     if (!faults) this.#sockets.set(node, faults = { exhaustedRate: 0, scanRate: 0 });
     return faults;
   }
 
-  /** Cut one direction, until {@link SimulatedNetwork.mend} is called. */
+  /** Hold all data from one machine to another, until {@link SimulatedNetwork.mend} is called. */
   cut(from: string, to: string): void {
     this.#links.cut(from, to);
   }
@@ -91,7 +91,7 @@ export class SimulatedNetwork {
     for (const faults of this.#sockets.values()) Object.assign(faults, { exhaustedRate: 0, scanRate: 0 });
   }
 
-  /** After the process has ended, the calls never settle. */
+  /** The network, as one process uses it. Once the process has ended, the promises of its calls never settle. */
   forProcess(process: Process): Network {
     return {
       listen: (endpoint) => process.alive ? this.#listen(process, endpoint) : never(),
@@ -124,10 +124,10 @@ export class SimulatedNetwork {
   #acceptError({ node }: Process, connection: Stream): NetworkError | null {
     const { scanRate } = this.sockets(node);
     if (this.#isExhausted(node)) return new NetworkError("exhausted", "too many open files");
-    if (connection.isReset) return new NetworkError("reset", "the other side hung up before");
+    if (connection.isReset) return new NetworkError("reset", "the client closed the connection too early");
     if (!this.#random.chance(scanRate)) return null;
     this.#events.inject("scan");
-    return new NetworkError("reset", "a port scanner hung up before");
+    return new NetworkError("reset", "a port scanner closed the connection");
   }
 
   #isExhausted(node: string): boolean {
@@ -184,15 +184,8 @@ export class SimulatedNetwork {
     const own = this.#streams.get(process) ?? new Set();
     this.#streams.set(process, own);
     const onEnd = (stream: Stream) => void own.delete(stream);
-    const stream = new Stream({
-      process,
-      remote,
-      lane,
-      isOrdered,
-      links: this.#links,
-      events: this.#events,
-      onEnd,
-    });
+    const parts = { process, remote, lane, isOrdered, links: this.#links, events: this.#events, onEnd };
+    const stream = new Stream(parts);
     own.add(stream);
     return stream;
   }
@@ -202,7 +195,7 @@ export function hostOf(machine: string): string {
   return machine + SIMULATED_DOMAIN;
 }
 
-/** The machine that a process on the machine `own` means by `host`. */
+/** The machine that has the host name or address `host`. An address such as 127.0.0.1 means the machine `own`. */
 function machineOf(host: string, own: string): string {
   if (host === "localhost" || host === "::1" || host.startsWith("127.")) return own;
   return host.endsWith(SIMULATED_DOMAIN) ? host.slice(0, -SIMULATED_DOMAIN.length) : host;
@@ -236,7 +229,7 @@ class SimulatedListener implements Listener {
     return this.sockets.missing();
   }
 
-  /** Whether another attempt to connect gets no answer. */
+  /** Whether so many connections wait to be accepted that another attempt to connect gets no answer. */
   get full(): boolean {
     return this.#backlog.length >= BACKLOG;
   }

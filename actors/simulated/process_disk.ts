@@ -48,7 +48,7 @@ export class ProcessDisk extends TreeDisk<SimulatedFile> {
     const { locks, process } = this.parts;
     this.begin("lock", path);
     const file = this.fileAt(path, { write: true, create: true });
-    if (locks.get(file)?.alive) throw new DiskError("locked", path, "another process holds it");
+    if (locks.get(file)?.alive) throw new DiskError("locked", path, "another process has locked this file");
     locks.set(file, process);
     let held = true;
     const release = () => {
@@ -84,7 +84,7 @@ function refuseReadOnly({ faults }: Parts, path: string): void {
   if (faults.readOnly) throw new DiskError("read-only", path, "the file system is read-only");
 }
 
-/** Resolves to false if the sync fails. */
+/** Wait as long as a sync takes. Resolves to false if the sync fails. */
 function deviceSync({ faults, random, events, process }: Parts, label: string): Promise<boolean> {
   const delayMs = random.between(faults.syncMinMs, faults.syncMaxMs);
   const works = !random.chance(faults.syncErrorRate);
@@ -191,7 +191,7 @@ class ProcessFile implements DiskFile {
 
   #beginChange(operation: DiskOperation): void {
     this.#begin(operation);
-    if (!this.writable) throw new DiskError("io", this.path, "the file is open for reading");
+    if (!this.writable) throw new DiskError("io", this.path, "the file is open for reading only");
     refuseReadOnly(this.parts, this.path);
   }
 

@@ -3,9 +3,8 @@
  *
  * Each purpose has its own stream of numbers, which is named by a path (`7/disk/n1`). If all purposes shared one
  * stream, one more number for a node's disk would change all later events in the whole cluster. Then a failing seed
- * could not be reduced to a smaller case.
- *
- * The generator is xoshiro128** (Blackman and Vigna, "Scrambled Linear Pseudorandom Number Generators", 2021).
+ * could not be reduced to a smaller case. The generator is xoshiro128** (Blackman and Vigna, "Scrambled Linear
+ * Pseudorandom Number Generators", 2021).
  */
 
 import { encodeUtf8 } from "../runtime/bytes.ts";

@@ -85,7 +85,7 @@ export class Simulation {
   readonly #machines = new Map<string, Machine>();
   #running = false;
 
-  /** A machine is created when it is first used. */
+  /** Create a simulation without machines. Each machine is created when it is first used. */
   constructor(options: SimulationOptions) {
     this.seed = options.seed;
     this.#root = new SimulatedRandom(String(options.seed));
@@ -115,7 +115,7 @@ export class Simulation {
     return this.#events.injected;
   }
 
-  /** Count a fault that the caller has caused. The network and the disks count theirs themselves. */
+  /** Count a fault that the caller has caused. The network and the disks count their own faults. */
   countFault(kind: string): void {
     this.#events.inject(kind);
   }
@@ -125,7 +125,7 @@ export class Simulation {
     return this.#events.trace();
   }
 
-  /** The environment of the process on this machine, which is started if necessary. */
+  /** The environment of the process on this machine. If no process runs there, starts one. */
   environment(node: string): Environment {
     const machine = this.#machine(node);
     machine.running ??= this.#start(node, machine);
@@ -147,7 +147,7 @@ export class Simulation {
     return this.#machine(node).clock;
   }
 
-  /** End the process as `kill -9` does. The next one finds everything that it wrote to the disk. */
+  /** End the process as `kill -9` does. The next process finds everything that this one wrote to the disk. */
   killNode(node: string): void {
     const { running } = this.#machine(node);
     if (!running) return;
@@ -181,7 +181,7 @@ export class Simulation {
     if (running?.process.paused) this.#events.resume(running.process);
   }
 
-  /** End all faults. Damaged data stays damaged, and processes that have ended are not started. */
+  /** End all faults. This neither repairs damaged data nor restarts processes that have ended. */
   heal(): void {
     this.network.heal();
     for (const [node, machine] of this.#machines) {
@@ -201,18 +201,18 @@ export class Simulation {
     this.#events.now = end;
   }
 
-  /** Run until `predicate` holds. False if it does not within `limitMs`. */
+  /** Run until `predicate` returns true. Returns false if that does not happen within `limitMs`. */
   async runUntil(predicate: () => boolean, limitMs: number): Promise<boolean> {
     return await this.#run(this.#events.now + limitMs, predicate);
   }
 
-  /** Run until no events are left. False if there are still events after `limitMs`. */
+  /** Run until no events are left. Returns false if there are still events after `limitMs`. */
   async runUntilIdle(limitMs: number): Promise<boolean> {
     await this.#run(this.#events.now + limitMs, () => false);
     return this.#events.nextAt() === null;
   }
 
-  /** Whether an event is scheduled for a running process. Only machines that `isMeant` accepts are considered. */
+  /** Whether an event is scheduled for a running process on a machine for which `isMeant` returns true. */
   isAwaited(isMeant: (machine: string) => boolean): boolean {
     return this.#events.isAwaited(isMeant);
   }
@@ -224,12 +224,12 @@ export class Simulation {
     promise.then(note, note);
     if (await this.runUntil(() => settled, limitMs)) return await promise;
     const last = this.trace().slice(-3).join("; ");
-    throw new Error(`seed ${this.seed}: not settled within ${limitMs} ms; last: ${last}`);
+    throw new Error(`seed ${this.seed}: the promise did not settle in ${limitMs} ms; last events: ${last}`);
   }
 
   /** Returns false if time reaches `end`, or no events are left, before `predicate` holds. */
   async #run(end: number, predicate: () => boolean): Promise<boolean> {
-    if (this.#running) throw new Error("a simulation runs once at a time: await the last run first");
+    if (this.#running) throw new Error("the simulation is already running: await the last call first");
     this.#running = true;
     try {
       for (;;) {

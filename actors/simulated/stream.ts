@@ -1,8 +1,8 @@
 /**
  * One end of a simulated connection. Like a kernel, it buffers the bytes that have arrived.
  *
- * TCP does not preserve the boundaries of writes, so a read returns a random part of the bytes that have arrived. When
- * too many bytes were written that the peer has not read yet, a write waits.
+ * TCP does not preserve the boundaries of writes, so a read returns a random part of the bytes that have arrived. A
+ * write waits while the peer has not read enough of the earlier bytes.
  */
 
 import { crc32c } from "../runtime/crc32c.ts";
@@ -15,7 +15,7 @@ const WINDOW_BYTES = 256 * 1024;
 
 interface Chunk {
   bytes: Uint8Array;
-  /** How many of these bytes count towards {@link WINDOW_BYTES}. A duplicate does not count. */
+  /** How many of the bytes count towards {@link WINDOW_BYTES}: none if the same bytes arrive for the second time. */
   credit: number;
 }
 
@@ -35,7 +35,7 @@ interface StreamParts {
   readonly onEnd: (stream: Stream) => void;
 }
 
-/** The result of calls by a process that has ended. */
+/** A promise that never settles: the result of calls by a process that has ended. */
 export function never<T>(): Promise<T> {
   return new Promise(() => {});
 }
@@ -49,8 +49,8 @@ export class Stream implements Connection {
   #readers: Call<number | null>[] = [];
   #writers: Call<number>[] = [];
   #inFlightBytes = 0;
-  #ended = false; // the peer has closed its end
-  #closed = false; // this end is closed
+  #ended = false; // true when the peer has closed its end
+  #closed = false; // true when this end is closed
   #broken: NetworkError | null = null;
 
   constructor(readonly parts: StreamParts) {
@@ -91,7 +91,7 @@ export class Stream implements Connection {
     this.#serveWriters();
   }
 
-  /** The process at this end gets no error: it has ended, or never got the connection. */
+  /** Reset the connection when no process uses this end any more. The process at the other end gets an error. */
   abort(): void {
     if (this.#closed) return;
     this.#finish();
@@ -193,7 +193,7 @@ export class Stream implements Connection {
       else if (this.#broken) writer.reject(this.#broken);
       else if (writer.bytes.length === 0) writer.resolve(0);
       else if (room > 0) {
-        const unit = new Uint8Array(writer.bytes.subarray(0, room)); // always a copy, and always a plain array
+        const unit = new Uint8Array(writer.bytes.subarray(0, room)); // a copy, because the caller may change its bytes
         writer.resolve(unit.length);
         this.#writers.shift(); // remove it first: a reset in #transmit rejects all writers that still wait
         this.#transmit(unit);

@@ -2,11 +2,9 @@
  * Creates random timetables of faults.
  *
  * If every kind of fault could occur in every run, a bug that needs many pauses and no restart would never be found. So
- * each run first draws which kinds of faults it has, and how often each kind occurs. This is swarm testing (Groce,
- * Zhang, Eide, Chen and Regehr 2012, "Swarm Testing").
- *
- * A timetable is plain data and is made before the run. So it can be printed, played again, and reduced to the few
- * faults that a failure needs. Removing one fault does not change the others.
+ * each run first draws which kinds of faults it has, and how often each kind occurs ("Swarm Testing": Groce, Zhang,
+ * Eide, Chen and Regehr 2012). A timetable is plain data and is made before the run. So it can be printed, played
+ * again, and reduced to the few faults that a failure needs. Removing one fault does not change the others.
  */
 
 import { type Fault, FAULT_KINDS, type FaultKind, FAULTS, MEMBERSHIP } from "./faults.ts";
@@ -15,18 +13,18 @@ import type { SimulatedRandom } from "./random.ts";
 interface DrawOptions {
   readonly nodes: number;
   readonly forMs: number;
-  /** The kinds to choose from. Default: all except changes of the members. */
+  /** The kinds of faults to choose from. Default: all except changes of the members. */
   readonly kinds?: readonly FaultKind[];
-  /** Whether to use all of `kinds`. */
+  /** Whether to use all of `kinds`, and not a random selection. */
   readonly all?: boolean;
 }
 
-/** A timetable has at least this many kinds, unless the caller lists fewer. */
+/** A timetable has at least this many kinds of faults, unless the caller lists fewer. */
 const FEWEST_KINDS = 3;
 /** The lowest and the highest average number of faults of one kind in ten seconds. */
 const PER_TEN_SECONDS = [0.4, 4] as const;
 
-/** The faults are ordered by time. */
+/** Choose the faults of a timetable at random. They are ordered by time. */
 export function drawFaults(random: SimulatedRandom, options: DrawOptions): Fault[] {
   const { nodes, forMs, kinds = FAULT_KINDS.filter((kind) => !MEMBERSHIP.has(kind)), all = false } = options;
   const loser = random.integer(nodes);
@@ -58,10 +56,10 @@ function drawFault(
     : on === "some"
     ? some(random, [...Array(nodes).keys()], 1, nodes - 1)
     : [victim];
-  // Short and long durations are equally likely, so a node sometimes returns before the others notice.
+  // Short and long durations are equally likely, so a node sometimes returns before the others notice that it was away.
   const lastsMs = Math.round(shortest * (longest / shortest) ** random.next());
   const rounded = Number(random.between(low, high).toPrecision(4));
-  const amount = Math.min(high, Math.max(low, rounded)); // rounding may leave the range
+  const amount = Math.min(high, Math.max(low, rounded)); // rounding may lead out of the range
   const draw = random.integer(2 ** 31);
   return { kind, atMs, lastsMs, nodes: loses ? [loser] : who, amount, draw };
 }

@@ -1,6 +1,6 @@
 /** Runs workloads on a cluster: writes keys, sends requests for them, and removes the keys. */
 
-import type { Clock, Environment, Random } from "../../actors/runtime/environment.ts";
+import type { Environment } from "../../actors/runtime/environment.ts";
 import { formatAddress } from "../../net/wire/address.ts";
 import { type Context, EXIT } from "../command.ts";
 import { inOrder } from "../in_order.ts";
@@ -16,44 +16,34 @@ const WARM_UP_MS = 1_000;
 const TICK_MS = 200;
 
 /** The flags of `denamo bench`. */
-export interface BenchmarkOptions {
+interface Options {
   readonly host: string;
   readonly port: number;
   readonly workloads: readonly Letter[];
-  /** How long each workload is measured. */
   readonly seconds: number;
-  /** Requests a second; undefined for as many as possible. */
   readonly rate: number | undefined;
   readonly concurrency: number;
   readonly keys: number;
   readonly "value-bytes": number;
-  /** Whether the keys stay in the cluster. */
   readonly keep: boolean;
 }
 
 export class Benchmark {
-  readonly #options: BenchmarkOptions;
-  readonly #context: Context;
-  readonly #clock: Clock;
-  readonly #random: Random;
   readonly #records: Records;
   readonly #progress: Progress;
   readonly #stopped = Promise.withResolvers<void>();
   #isStopped = false;
 
-  constructor(options: BenchmarkOptions, context: Context, { clock, random }: Environment) {
+  constructor(readonly options: Options, readonly context: Context, readonly environment: Environment) {
+    const { clock, random } = environment;
     const prefix = `denamo-bench-${random.bytes(4).toHex()}-`;
-    this.#options = options;
-    this.#context = context;
-    this.#clock = clock;
-    this.#random = random;
     this.#records = new Records(prefix, options["value-bytes"], random);
     this.#progress = new Progress(context.terminal, () => clock.now());
   }
 
   /** End the measurement early. A second call ends the process at once. */
   stop(): void {
-    const { terminal } = this.#context;
+    const { terminal } = this.context;
     if (this.#isStopped) {
       terminal.err(`\ndenamo bench: ended at once; keys that begin with ${this.#records.prefix} are left\n`);
       terminal.exit(EXIT.failed);
@@ -63,7 +53,7 @@ export class Benchmark {
   }
 
   async run(): Promise<Report> {
-    const { workloads, keep, keys, concurrency, rate = null, "value-bytes": valueBytes } = this.#options;
+    const { workloads, keep, keys, concurrency, rate = null, "value-bytes": valueBytes } = this.options;
     await using connections = new AsyncDisposableStack();
     const stage = await this.#connect(connections);
     // A user who may not write gets an error here, before anything is written.
@@ -79,49 +69,42 @@ export class Benchmark {
     } finally {
       if (!keep) left = await this.#remove(stage);
     }
-    return {
-      keys,
-      valueBytes,
-      concurrency,
-      rate,
-      kept: keep || left > 0 ? this.#records.prefix : null,
-      left,
-      workloads: measured,
-    };
+    const kept = keep || left > 0 ? this.#records.prefix : null;
+    return { keys, valueBytes, concurrency, rate, kept, left, workloads: measured };
   }
 
-  /** Connect to all members. `connections` closes the connections. */
+  /** Connect to all members. They are disconnected when `connections` is disposed of. */
   async #connect(connections: AsyncDisposableStack): Promise<Stage> {
-    const first = connections.use(await connectTo(this.#options, this.#context));
+    const first = connections.use(await connectTo(this.options, this.context));
     const { members, owners } = await first.admin("ring", {});
-    const addresses = [...new Set([formatAddress(this.#options), ...members.map(({ address }) => address)])];
+    const addresses = [...new Set([formatAddress(this.options), ...members.map(({ address }) => address)])];
     const each = await Promise.all(
       addresses.map((address) =>
-        this.#context.connect(address).catch((error) => {
+        this.context.connect(address).catch((error) => {
           if (!isRequestFailure(error)) throw error;
           return null; // the member is down
         })
       ),
     );
     return {
-      client: connections.use(await this.#context.connect(addresses)),
+      client: connections.use(await this.context.connect(addresses)),
       members: each.filter((client) => client !== null).map((client) => connections.use(client)),
       partitions: owners.length,
       records: this.#records,
-      random: this.#random,
-      concurrency: this.#options.concurrency,
+      random: this.environment.random,
+      concurrency: this.options.concurrency,
     };
   }
 
   async #measure(workload: Letter, stage: Stage): Promise<Measured> {
-    const { seconds, rate = null } = this.#options;
-    const streams = new Streams(this.#clock, rate);
+    const { seconds, rate = null } = this.options;
+    const streams = new Streams(this.environment.clock, rate);
     const send = senderOf(WORKLOADS[workload], stage);
     for (let stream = 0; stream < stage.concurrency; stream++) streams.add(send);
     await this.#pause(WARM_UP_MS);
     streams.take();
-    const beganAt = this.#clock.now();
-    const elapsed = () => (this.#clock.now() - beganAt) / 1000;
+    const beganAt = this.environment.clock.now();
+    const elapsed = () => (this.environment.clock.now() - beganAt) / 1000;
     while (elapsed() < seconds && !this.#isStopped) {
       await this.#pause(Math.min(TICK_MS, 1000 * (seconds - elapsed())));
       const { perSecond, requests } = measuredOf(workload, streams.outcomes, elapsed(), 0);
@@ -135,15 +118,15 @@ export class Benchmark {
     return measured;
   }
 
-  /** Resolves after this time, or when the user wants to end the measurement. */
+  /** Wait for `ms`, or until the user ends the measurement. */
   async #pause(ms: number): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>();
-    const timer = this.#clock.after(ms, resolve);
+    const timer = this.environment.clock.after(ms, resolve);
     await Promise.race([promise, this.#stopped.promise]);
     timer.cancel();
   }
 
-  /** Returns how many keys are left. After a few failures the cluster is probably down, so the others are not tried. */
+  /** Delete all keys, but give up after a few failures: the cluster is probably down. Returns how many are left. */
   async #remove({ client, records, concurrency }: Stage): Promise<number> {
     let [left, failures] = [0, 0];
     await this.#each(records.count, "removed", async (number) => {
@@ -158,16 +141,16 @@ export class Benchmark {
     });
     if (left > 0) {
       const what = `${left} keys that begin with ${records.prefix} could not be removed`;
-      this.#context.terminal.err(`denamo bench: ${what}\n`);
+      this.context.terminal.err(`denamo bench: ${what}\n`);
     }
     return left;
   }
 
-  /** Do a task for each number from 0 to `count` - 1, several at a time. `done` describes the progress. */
+  /** Run a task for each of `count` keys, several at a time. `done` is what happened to the keys, such as "written". */
   async #each(count: number, done: string, task: (number: number) => Promise<void>): Promise<void> {
     const whole = count.toLocaleString("en");
     let finished = 0;
-    for await (const _ of inOrder(Array(count).keys(), this.#options.concurrency, task)) {
+    for await (const _ of inOrder(Array(count).keys(), this.options.concurrency, task)) {
       finished++;
       this.#progress.show(finished / count, `${finished.toLocaleString("en")} of ${whole} keys ${done}`);
     }

@@ -1,4 +1,4 @@
-/** Counts latencies in bounded memory, from a microsecond to half an hour, each to within one part in a thousand. */
+/** Counts latencies from a microsecond to half an hour in bounded memory. The error of each is at most 0.1 percent. */
 
 import { createHistogram } from "node:perf_hooks";
 
@@ -15,7 +15,7 @@ export class Histogram {
     this.#counts.record(Math.min(MOST_US, Math.max(1, Math.round(ms * 1000))));
   }
 
-  /** The latency in milliseconds that a share `q` (0 to 1) of all latencies did not exceed; 0 if there are none. */
+  /** Returns a quantile of the latencies in milliseconds, such as the median for `q` = 0.5; 0 if there are none. */
   quantile(q: number): number {
     return this.#counts.percentile(q * 100) / 1000;
   }

@@ -2,30 +2,20 @@ import type { Random } from "../../actors/runtime/environment.ts";
 import { zipf } from "./zipf.ts";
 
 const KEY_DIGITS = 9;
-/** Each value is a part of this many random bytes. So values differ, and a store cannot compress them. */
+/** Each value is a random part of a buffer of random bytes. The buffer is longer than a value by this much. */
 const NOISE_BYTES = 1 << 16;
 
 export class Records {
-  readonly prefix: string;
-  readonly #valueBytes: number;
-  readonly #random: Random;
+  /** How many keys were created. The newest ones may not be written to the cluster yet. */
+  count = 0;
   readonly #noise: Uint8Array;
-  #count = 0;
 
-  constructor(prefix: string, valueBytes: number, random: Random) {
-    this.prefix = prefix;
-    this.#valueBytes = valueBytes;
-    this.#random = random;
+  constructor(readonly prefix: string, readonly valueBytes: number, readonly random: Random) {
     this.#noise = random.bytes(valueBytes + NOISE_BYTES);
   }
 
-  /** How many keys there are. The newest ones may not be written yet. */
-  get count(): number {
-    return this.#count;
-  }
-
   add(): Uint8Array {
-    return this.key(this.#count++);
+    return this.key(this.count++);
   }
 
   key(number: number): Uint8Array {
@@ -34,17 +24,17 @@ export class Records {
 
   /** Returns one of the keys. Some keys are returned much more often than others. */
   any(): Uint8Array {
-    return this.key(zipf(this.#count, () => this.#random.next()));
+    return this.key(zipf(this.count, () => this.random.next()));
   }
 
   /** Returns one of the keys, mostly a new one. The last `pending` keys are left out: they may not be written yet. */
   latest(pending: number): Uint8Array {
-    const written = Math.max(1, this.#count - pending);
-    return this.key(written - 1 - zipf(written, () => this.#random.next()));
+    const written = Math.max(1, this.count - pending);
+    return this.key(written - 1 - zipf(written, () => this.random.next()));
   }
 
   value(): Uint8Array {
-    const start = this.#random.integer(NOISE_BYTES);
-    return this.#noise.subarray(start, start + this.#valueBytes);
+    const start = this.random.integer(NOISE_BYTES);
+    return this.#noise.subarray(start, start + this.valueBytes);
   }
 }

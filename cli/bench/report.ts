@@ -1,5 +1,3 @@
-/** The result of `denamo bench`, for programs and for people. Pure. */
-
 import { counted, type Paint, table } from "../paint.ts";
 import type { Outcomes } from "./streams.ts";
 import { type Letter, WORKLOADS } from "./workloads.ts";
@@ -10,9 +8,9 @@ export interface Report {
   readonly keys: number;
   readonly valueBytes: number;
   readonly concurrency: number;
-  /** How many requests a second were due; null if as many as possible were sent. */
+  /** The requests per second that the user asked for; null for as many as possible. */
   readonly rate: number | null;
-  /** The beginning of the keys if they still exist; null if they were removed. */
+  /** The prefix of the benchmark's keys if some of them still exist; null if all were removed. */
   readonly kept: string | null;
   readonly left: number;
   readonly workloads: readonly Measured[];
@@ -24,10 +22,10 @@ export function measuredOf(
   seconds: number,
   unsent: number, // how many requests were due at the end, but not sent yet, because the cluster was too slow
 ) {
-  const rate = (count: number) => Math.round(count / seconds * 10) / 10;
+  const rounded = (value: number) => Math.round(value * 10) / 10;
   const requests = [...outcomes].map(([operation, { latencies, failures }]) =>
     [operation, {
-      perSecond: rate(latencies.count),
+      perSecond: rounded(latencies.count / seconds),
       p50Ms: latencies.quantile(0.5),
       p95Ms: latencies.quantile(0.95),
       p99Ms: latencies.quantile(0.99),
@@ -37,16 +35,11 @@ export function measuredOf(
     }] as const
   );
   const count = [...outcomes.values()].reduce((sum, { latencies }) => sum + latencies.count, 0);
-  return {
-    workload,
-    seconds: Math.round(seconds * 10) / 10,
-    perSecond: rate(count),
-    unsent,
-    requests: Object.fromEntries(requests),
-  };
+  const all = { perSecond: rounded(count / seconds), unsent, requests: Object.fromEntries(requests) };
+  return { workload, seconds: rounded(seconds), ...all };
 }
 
-/** The report warns if more than this share of the requests was not sent. A few are always late. */
+/** The report warns if more than this share of the requests was due, but not sent. A smaller share is normal. */
 const LATE = 0.01;
 
 const HEADINGS = "workload,request,>per second,>p50 ms,>p95 ms,>p99 ms,>p99.9 ms,>max ms,failed".split(",");
@@ -75,10 +68,8 @@ export function reportInWords(
       "a latency begins when its request is due";
   const late = workloads.filter(({ seconds, unsent }) => unsent > LATE * seconds * (rate ?? 0));
   const warnings = late.map(({ workload, unsent }) => {
-    const name = WORKLOADS[workload].name;
-    return paint.yellow(
-      `${name}: too slow for this rate: ${number(unsent)} requests were due and not sent\n`,
-    );
+    const late = `${number(unsent)} requests were due and not sent`;
+    return paint.yellow(`${WORKLOADS[workload].name}: too slow for this rate: ${late}\n`);
   });
   return [
     `${number(keys)} keys with ${number(valueBytes)} bytes each\n${how}\n\n`,

@@ -12,37 +12,34 @@
 import type { Clock } from "../../actors/runtime/environment.ts";
 import { Histogram } from "./histogram.ts";
 
-/** A stream makes this pause after a failure, so that it does not ask an overloaded cluster without end. */
+/** After a failure, a stream waits for this long, so that it does not flood an overloaded cluster with requests. */
 const PAUSE_MS = 10;
 
 /** Called when a request has ended. `failure` is its error code; null if it succeeded. */
 export type Ended = (operation: string, failure: string | null) => void;
 
-/** Sends a request, and calls `ended` exactly once. */
+/** Sends a request, and calls `ended` once, when the request has ended. */
 export type Send = (ended: Ended) => void;
 
-/** The requests of one kind that have ended. */
+/** The results of all requests of one kind: their latencies, and how often each error occurred. */
 export interface Outcomes {
   readonly latencies: Histogram;
   readonly failures: Map<string, number>;
 }
 
 export class Streams {
-  readonly #clock: Clock;
-  readonly #perSecond: number | null;
+  /** Maps each kind of request to the results since the last call of {@link Streams.take}. */
+  outcomes = new Map<string, Outcomes>();
   readonly #beganAt: number;
-  /** How many requests have got a time at which they are due. */
+  /** How many requests have been given a time at which they are due. Without a rate this stays 0. */
   #planned = 0;
   #sent = 0;
   #inFlight = 0;
-  #outcomes = new Map<string, Outcomes>();
   #isOver = false;
   readonly #idle = Promise.withResolvers<void>();
 
   /** Create streams that together send `perSecond` requests per second, or as many as possible if it is null. */
-  constructor(clock: Clock, perSecond: number | null = null) {
-    this.#clock = clock;
-    this.#perSecond = perSecond;
+  constructor(readonly clock: Clock, readonly perSecond: number | null = null) {
     this.#beganAt = clock.now();
   }
 
@@ -56,49 +53,44 @@ export class Streams {
     };
     const next = () => {
       if (this.#isOver) return;
-      if (this.#perSecond === null) return begin(this.#clock.now());
-      const dueAt = this.#beganAt + this.#planned++ * 1000 / this.#perSecond;
-      const waitMs = dueAt - this.#clock.now();
+      if (this.perSecond === null) return begin(this.clock.now());
+      const dueAt = this.#beganAt + this.#planned++ * 1000 / this.perSecond;
+      const waitMs = dueAt - this.clock.now();
       if (waitMs <= 0) begin(dueAt);
-      // A timer is often a millisecond late. The cluster is not to blame for that, so it does not count.
-      else this.#clock.after(waitMs, () => this.#isOver || begin(this.#clock.now()));
+      // A timer is often a millisecond late. The cluster does not cause this delay, so the latency begins after it.
+      else this.clock.after(waitMs, () => this.#isOver || begin(this.clock.now()));
     };
     const ended: Ended = (operation, failure) => {
-      this.#count(operation, failure, this.#clock.now() - startedAt);
+      this.#count(operation, failure, this.clock.now() - startedAt);
       if (--this.#inFlight === 0 && this.#isOver) this.#idle.resolve();
       if (failure === null) next();
-      else this.#clock.after(PAUSE_MS, next);
+      else this.clock.after(PAUSE_MS, next);
     };
     next();
   }
 
   #count(operation: string, failure: string | null, elapsedMs: number): void {
-    let outcomes = this.#outcomes.get(operation);
+    let outcomes = this.outcomes.get(operation);
     if (outcomes === undefined) {
       outcomes = { latencies: new Histogram(), failures: new Map() };
-      this.#outcomes.set(operation, outcomes);
+      this.outcomes.set(operation, outcomes);
     }
     const { latencies, failures } = outcomes;
     if (failure === null) latencies.add(elapsedMs);
     else failures.set(failure, (failures.get(failure) ?? 0) + 1);
   }
 
-  /** The requests that have ended since the last call of {@link Streams.take}, by kind. */
-  get outcomes(): ReadonlyMap<string, Outcomes> {
-    return this.#outcomes;
-  }
-
-  /** Returns the {@link Streams.outcomes}, and begins to count anew. */
+  /** Returns the results so far, and begins to count again from zero. */
   take(): ReadonlyMap<string, Outcomes> {
-    const outcomes = this.#outcomes;
-    this.#outcomes = new Map();
+    const outcomes = this.outcomes;
+    this.outcomes = new Map();
     return outcomes;
   }
 
   /** How many requests are due, but could not be sent yet, because all streams are busy. */
   get overdue(): number {
-    if (this.#perSecond === null) return 0;
-    const due = Math.ceil((this.#clock.now() - this.#beganAt) * this.#perSecond / 1000);
+    if (this.perSecond === null) return 0;
+    const due = Math.ceil((this.clock.now() - this.#beganAt) * this.perSecond / 1000);
     return Math.max(0, due - this.#sent);
   }
 

@@ -44,17 +44,15 @@ export interface Stage {
 
 type Outcome = { readonly ok: true } | { readonly ok: false; readonly code: string };
 
-type Done = (outcome: Outcome) => void;
-
-const SEND: Readonly<Record<Operation, (stage: Stage, done: Done) => void>> = {
+const SEND: Readonly<Record<Operation, (stage: Stage, done: (outcome: Outcome) => void) => void>> = {
   read: ({ client, records }, done) => client.submitGet(records.any(), {}, done),
   "read latest": ({ client, records, concurrency }, done) =>
     client.submitGet(records.latest(concurrency), {}, done),
-  // Overwrites a key, whatever values it has.
+  // Overwrites a key without reading it first.
   update: ({ client, records }, done) =>
     client.submitPut(records.any(), records.value(), { replace: true }, done),
   insert: ({ client, records }, done) => client.submitPut(records.add(), records.value(), {}, done),
-  // Reads a key and writes it back. The latency includes both.
+  // Reads a key and writes it back. The latency includes the read and the write.
   modify({ client, records }, done) {
     const key = records.any();
     client.submitGet(key, {}, (found) => {

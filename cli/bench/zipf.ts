@@ -5,7 +5,7 @@
  * The number k, from 1 to n, has a probability proportional to k ** -0.99, as in YCSB. A table of the sums of all
  * probabilities would be slow to extend while keys are added. So this is the method of W. Hörmann and G. Derflinger,
  * "Rejection-inversion to generate variates from monotone discrete distributions" (1996). It draws a point below the
- * curve x ** -0.99 by inverting its integral, and rejects the few points that are not below the steps.
+ * curve x ** -0.99 by inverting its integral, and rejects the few points that are above the bars of the distribution.
  */
 
 const EXPONENT = 0.99;
@@ -14,7 +14,7 @@ function height(x: number): number {
   return x ** -EXPONENT;
 }
 
-/** The integral of {@link height}, from 1 on. */
+/** The integral of {@link height} from 1 to `x`. */
 function area(x: number): number {
   return (x ** (1 - EXPONENT) - 1) / (1 - EXPONENT);
 }
@@ -23,7 +23,7 @@ function inverse(area: number): number {
   return (1 + area * (1 - EXPONENT)) ** (1 / (1 - EXPONENT));
 }
 
-/** A number is accepted without a further test if it was rounded up by at most this much. */
+/** {@link zipf} accepts a drawn number without a further test if rounding has increased it by at most this much. */
 const SURE = 2 - inverse(area(2.5) - height(2));
 
 /** Draw an integer from 0 to `count` - 1. The number 0 is the most frequent one. `random` returns numbers in [0, 1). */

@@ -1,7 +1,7 @@
 /**
  * `denamo backup` saves a running node, or all members at the same time. Each member writes a part of the backup, on
- * its own machine. Each acknowledged write is on at least W of the N owners of its key. So the backup has all of them
- * if it has the parts of N - W + 1 owners of each key.
+ * its own machine. Each acknowledged write is on at least W of the N owners of its key. So the backup has all of these
+ * writes if it has the parts of N - W + 1 owners of each key.
  */
 
 import type { BackupOutcome } from "../../actors/operator/backups.ts";
@@ -82,21 +82,18 @@ function showClusterBackup(backup: ClusterBackup, directory: string, paint: Pain
 
 const POLL_MS = 100;
 
-/** Called with the finished fraction of the backup, 0 to 1. */
 type OnProgress = (fraction: number) => void;
-
-export type MemberBackup = { readonly node: string; readonly address: string } & BackupOutcome;
 
 export type ClusterBackup = ReturnType<typeof combine>;
 
-/** One member's backup, and its status at that time. */
+/** The backup of one member, and the state of the member at that time. */
 export interface Part {
-  readonly member: MemberBackup;
+  readonly member: { readonly node: string; readonly address: string } & BackupOutcome;
   /** The epochs of the member's ring before and after the backup. */
   readonly epochs: readonly number[];
-  /** Whether all partitions of the member were complete when its backup began. */
+  /** Whether no partition of the member was known to lack writes when its backup began. */
   readonly isWhole: boolean;
-  /** The ids of the members for which this member still kept hints. */
+  /** The ids of the members for which this member still kept hints when its backup began. */
   readonly owes: readonly string[];
 }
 
@@ -112,7 +109,6 @@ async function backUp(client: NodeClient, directory: string, onProgress: OnProgr
   }
 }
 
-/** Back up every member. Each writes to its own directory within `directory`, on its own machine. */
 async function backUpAll(client: NodeClient, directory: string, context: Context, onProgress: OnProgress) {
   const [ring, { quorum }] = await Promise.all([client.admin("ring", {}), client.admin("clusterState", {})]);
   const fractions = ring.members.map(() => 0);
@@ -154,7 +150,7 @@ async function backUpMember(
   }
 }
 
-/** Find out whether the parts contain all data, if `w` owners acknowledge a write. */
+/** Find out whether the parts of a backup contain all data. Each write was acknowledged by at least `w` owners. */
 export function combine(
   { epoch, members, owners }: Pick<RingView, "epoch" | "members" | "owners">,
   w: number,
@@ -163,9 +159,8 @@ export function combine(
   const saved = parts.filter(({ member }) => member.ok);
   const isSaved = new Set(saved.map(({ member }) => member.node));
   const owed = new Set(parts.flatMap(({ owes }) => owes));
-  const isFull = new Set(
-    saved.filter(({ isWhole, member }) => isWhole && !owed.has(member.node)).map(({ member }) => member.node),
-  );
+  const whole = saved.filter(({ isWhole, member }) => isWhole && !owed.has(member.node));
+  const isFull = new Set(whole.map(({ member }) => member.node));
   let [missing, unsure] = [0, 0];
   for (const list of owners) {
     const ids = list.map((index) => members[index]!.id);
@@ -175,13 +170,13 @@ export function combine(
   }
   const ringChanged = saved.some(({ epochs }) => epochs.some((one) => one !== epoch));
   return {
-    /** Whether the parts have all earlier writes, and `restore --all` can create a cluster from them. */
+    /** Whether the parts contain all writes from before the backup, so that `restore --all` can restore the cluster. */
     complete: saved.length === members.length && missing + unsure === 0 && !ringChanged,
     partitions: owners.length,
     missing,
-    /** Partitions that may lack the latest acknowledged writes, because too few complete parts contain them. */
+    /** How many partitions may lack their latest acknowledged writes, because too few of their owners had all data. */
     unsure,
-    /** Whether the ring changed meanwhile. Then the parts belong to different versions of the ring. */
+    /** Whether the ring changed during the backup. Then the parts belong to different versions of the ring. */
     ringChanged,
     members: parts.map(({ member }) => member),
   };

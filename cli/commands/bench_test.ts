@@ -71,14 +71,14 @@ Deno.test("bench: it measures each workload with the requests that YCSB defines,
   }
 });
 
-Deno.test("bench --rate: it sends so many requests a second", async () => {
+Deno.test("bench --rate: it sends the given number of requests per second", async () => {
   const world = await bench(["--seconds", "10", "--workloads", "c", "--rate", "200"]);
   const { workloads: [measured], rate } = JSON.parse(world.stdout) as Report;
   assertEquals([rate, measured!.unsent], [200, 0]);
   assert(Math.abs(measured!.perSecond - 200) <= 1);
 });
 
-Deno.test("bench --keep: the keys stay, and all begin with the text that the report names", async () => {
+Deno.test("bench --keep: the keys stay, and all begin with the prefix that the report names", async () => {
   const world = await bench(["--seconds", "1", "--workloads", "c", "--keep"], { interactive: true });
   const [, prefix] = /the keys begin with (\S+)\n$/.exec(world.stdout)!;
   const kept = [...world.store.keys()].filter((key) => key.startsWith(prefix!));

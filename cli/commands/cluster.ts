@@ -1,5 +1,3 @@
-/** `denamo cluster` starts a cluster on this machine. */
-
 import { command, CommandError, type Context, EXIT } from "../command.ts";
 import { FIELDS } from "../config.ts";
 import { defaulted, optional } from "../flags.ts";
@@ -30,9 +28,12 @@ export const cluster = command({
     const stopped = new Promise<string>((resolve) => terminal.onStop(() => resolve("stopped")));
     const print = (line: string) => terminal.out(line);
     const level = ["--log-level", flags["log-level"]];
-    const ports = freePorts(flags.nodes, flags.port);
-    const redisPorts = freePorts(flags.nodes, REDIS_PORT, ports);
-    const httpPorts = freePorts(flags.nodes, HTTP_PORT, [...ports, ...redisPorts]);
+    const inUse: number[] = [];
+    const free = (first: number, taken: readonly number[] = []) =>
+      freePorts(flags.nodes, first, taken, (port) => inUse.push(port));
+    const ports = free(flags.port);
+    const redisPorts = free(REDIS_PORT, ports);
+    const httpPorts = free(HTTP_PORT, [...ports, ...redisPorts]);
     const nodes = ports.map((_, index) => {
       const others = ["--resp-port", String(redisPorts[index]), "--http-port", String(httpPorts[index])];
       return startNumbered(index, ports, directory, colours, print, [...others, ...level]);
@@ -44,8 +45,11 @@ export const cluster = command({
     try {
       if (await Promise.race([stopped, bringUp()]) === "stopped") return EXIT.done;
       terminal.out(welcome(nodes, redisPorts, httpPorts, directory, flags.data === undefined, colours));
-      // If a node ends, keep the others running: the user may want to see how they react. Exit code 0 is not a failure:
-      // the node may have left the cluster.
+      if (inUse.length > 0) {
+        const others = `Others are in use, perhaps by another cluster: ${inUse.join(", ")}`;
+        terminal.out(colours.yellow(`Use the ports above. ${others}`) + "\n\n");
+      }
+      // If a node ends, keep the other nodes running: the user may want to see how they react.
       let exitCode: number = EXIT.done;
       let isStopping = false;
       for (const node of nodes) {
@@ -76,7 +80,6 @@ async function remove(directory: string, { environment, terminal }: Context): Pr
   } else Deno.removeSync(directory, { recursive: true });
 }
 
-/** Returns the text that is shown after the start: the addresses of the nodes, and commands to try next. */
 function welcome(
   nodes: readonly LocalNode[],
   redisPorts: readonly number[],
@@ -87,6 +90,8 @@ function welcome(
 ): string {
   const denamo = invocation();
   const [port, last] = [nodes[0]!, nodes.at(-1)!].map(({ address }) => address.split(":").at(-1)!);
+  // Seeds to restart the last node with. Without seeds, it would found a new cluster if it had lost its data.
+  const seeds = nodes.slice(0, -1).map(({ address }) => address).join();
   const lines = [
     "",
     paint.green(`${nodes.length} ${nodes.length === 1 ? "node is" : "nodes are"} ready`),
@@ -104,7 +109,8 @@ function welcome(
     `  ${denamo} watch -p ${port}`,
     "",
     `If you kill n${nodes.length}, start it again with:`,
-    `  ${denamo} server -p ${last} --storage-path ${directory}/n${nodes.length} ` +
+    `  ${denamo} server -p ${last} ${seeds && `--seeds ${seeds} `}` +
+    `--storage-path ${directory}/n${nodes.length} ` +
     `--resp-port ${redisPorts.at(-1)} --http-port ${httpPorts.at(-1)}`,
     "",
     "Ctrl-C stops them all.",

@@ -31,14 +31,14 @@ function holds(...parts: Part[]): [complete: boolean, missing: number, unsure: n
   return [complete, missing, unsure];
 }
 
-Deno.test("a backup has all acknowledged writes of a partition if enough of its owners were saved", () => {
+Deno.test("a cluster backup has all acknowledged writes of a partition if it contains the copies of enough owners", () => {
   assertEquals(holds(part(A), part(B), part(C), part(D)), [true, 0, 0]);
   assertEquals(holds(part(A), part(B), part(C), failed(D)), [false, 0, 0]);
   assertEquals(holds(part(A), part(B), failed(C), failed(D)), [false, 0, 2], "one owner of two partitions");
   assertEquals(holds(part(A), failed(B), failed(C), failed(D)), [false, 1, 3]);
 });
 
-Deno.test("a member that lacked writes when its backup was made does not count as a saved owner", () => {
+Deno.test("in a cluster backup, the copy of a member that may have lacked writes does not count", () => {
   assertEquals(holds(part(A, { isWhole: false }), part(B), part(C), part(D)), [true, 0, 0]);
   assertEquals(holds(part(A, { isWhole: false, owes: [B] }), part(B), part(C), part(D)), [false, 0, 2]);
 });

@@ -1,5 +1,3 @@
-/** `denamo demo` shows the main features of denamo in one run, and checks the result of each step. */
-
 import { command, CommandError, type Context, EXIT } from "../command.ts";
 import { defaulted, toggled } from "../flags.ts";
 import * as kind from "../kinds.ts";
@@ -57,7 +55,6 @@ export const demo = command({
 class Story {
   constructor(readonly context: Context, readonly paint: Paint) {}
 
-  /** Three nodes form a cluster. A value is written at one node and read at another. */
   async beginning(nodes: readonly LocalNode[]): Promise<void> {
     this.#chapter("Three nodes");
     for (const node of nodes) await node.ready();
@@ -73,7 +70,6 @@ class Story {
     expect("the values of foo", found.values, [{ value: "bar", crc32c: 179770161 }]);
   }
 
-  /** Three clients write concurrently, which creates siblings. Then a write with their context replaces them. */
   async conflict(nodes: readonly LocalNode[]): Promise<void> {
     this.#chapter("Three concurrent writes become siblings");
     await Promise.all(
@@ -82,7 +78,7 @@ class Story {
     this.#step("put foo2 at all three at once", "bar1, bar2, bar3");
     const siblings = await this.#read(nodes[0]!, "foo2");
     this.#step(`get ${nodes[0]!.name} foo2`, JSON.stringify(siblings.values));
-    expect("the siblings of foo2, in any order", siblings.values.toSorted(byCrc), [
+    expect("the siblings of foo2, in any order", siblings.values.toSorted((a, b) => a.crc32c - b.crc32c), [
       { value: "bar2", crc32c: 1093081014 },
       { value: "bar1", crc32c: 1383588930 },
       { value: "bar3", crc32c: 3008140469 },
@@ -98,7 +94,6 @@ class Story {
     expect("the values of foo2", resolved.values, [{ value: "conflicts_resolved", crc32c: 3289643150 }]);
   }
 
-  /** One node is killed while clients write and read. Then it is started again. */
   async crash(nodes: LocalNode[], start: (index: number) => LocalNode, clients: number, phaseMs: number) {
     const [survivors, victim] = [nodes.slice(0, 2), nodes[2]!];
     this.#chapter(`kill -9 ${victim.name} while ${clients} clients write and read at the others`);
@@ -146,7 +141,7 @@ class Story {
     this.#step(phase, `${rates}, slowest ${Math.round(tally.slowestMs)} ms, ${failed}`);
   }
 
-  async #read(node: LocalNode, key: string): Promise<{ values: unknown[]; context: Uint8Array }> {
+  async #read(node: LocalNode, key: string) {
     const found = await this.#at(node, (client) => client.get(key));
     return { values: shownFound(found).values, context: found.context };
   }
@@ -160,8 +155,4 @@ class Story {
 function expect(what: string, actual: unknown, expected: unknown): void {
   const [is, must] = [JSON.stringify(actual), JSON.stringify(expected)];
   if (is !== must) throw new Error(`${what}: expected ${must}, found ${is}`);
-}
-
-function byCrc(a: unknown, b: unknown): number {
-  return (a as { crc32c: number }).crc32c - (b as { crc32c: number }).crc32c;
 }

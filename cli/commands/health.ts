@@ -12,7 +12,7 @@ import { counted, duration, type Paint, width, wrap } from "../paint.ts";
 export const VERDICT_EXIT =
   "Exits 0 while requests are served, 5 when requests fail, 6 when the node does not answer.";
 
-/** Shorter than the timeout of most probes, but long enough for a busy node to answer. */
+/** The default timeout: long enough for a busy node, but shorter than the timeout of most health probes. */
 const PATIENCE_MS = 2_000;
 
 export const health = command({
@@ -50,7 +50,7 @@ export const health = command({
   },
 });
 
-/** Returns the verdict, or why there is none. A node that hangs accepts connections, but never answers. */
+/** Returns the node's health, or why it is unknown. A node that hangs may accept connections, but never answer. */
 async function within(timeoutMs: number, address: string, asked: Promise<Verdict>) {
   const silence = Promise.withResolvers<string>();
   const silent = `the node does not answer within ${timeoutMs} ms`;
@@ -68,7 +68,7 @@ export function exitCodeOf({ severity }: Verdict): number {
   return severity === "failing" ? EXIT.quorum : EXIT.done;
 }
 
-/** Describe all problems, and what helps. A command that is longer than `columns` can still be copied to a shell. */
+/** Describe all problems, and the commands that help. Long commands are split into lines that a shell accepts. */
 export function showVerdict({ severity, problems }: Verdict, paint: Paint, columns = Infinity): string {
   const colour = colourOf(severity, paint);
   if (problems.length === 0) return colour("● healthy") + "\n";

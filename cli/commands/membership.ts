@@ -77,7 +77,7 @@ async function untilMoved(client: NodeClient, { terminal }: Context, isLeaving: 
   progress.clear();
 }
 
-/** Describe the progress of a change in words. `nameOf` returns the name of a member for people. */
+/** Describe the progress of a membership change. `nameOf` returns the name of a member for people. */
 export function movesInWords(moves: MovesView, nameOf: (id: string) => string = brief): string {
   const { joining, leaving, isGone, copying, settling, bytesLeft, hintsLeft, away } = moves;
   const who = [
@@ -93,8 +93,6 @@ export function movesInWords(moves: MovesView, nameOf: (id: string) => string = 
 }
 
 const JOIN_ADVICE = {
-  "has-data":
-    ": stop the node, remove its data directory (its data is lost), start it, and join before you write to it",
   "address-taken": ": if that member has lost its disk, use denamo replace",
 };
 
@@ -135,8 +133,11 @@ export const leave = command({
   },
 });
 
-/** The cluster needs some time to notice that a member has stopped. */
-const REPLACE_ADVICE = { "address-taken": ", which seems to be alive; try again when it counts as down" };
+/** Maps an error code to advice that is appended to the error message. */
+const REPLACE_ADVICE = {
+  "address-taken": ", which seems to be alive; try again when the cluster knows that it is down",
+  "already-member": ": to remove the dead member, use denamo force-remove",
+};
 
 export const replace = command({
   name: "replace",

@@ -32,15 +32,12 @@ type RequestFlags = Values<typeof REQUEST> & {
   readonly context?: Uint8Array | undefined;
 };
 
-/** The options of all requests together. Each request uses only the options that it knows. */
-type RequestOptions = GetOptions & PutOptions;
-
 /** Send a request with the options from the flags, and show its trace if the user wants that. */
 async function request<T>(
   name: string,
   flags: RequestFlags,
   context: Context,
-  send: (client: NodeClient, options: RequestOptions) => Promise<T>,
+  send: (client: NodeClient, options: GetOptions & PutOptions) => Promise<T>,
 ): Promise<T> {
   const { r, w, ttl, strict, sloppy, timeout } = flags;
   const options = given({
@@ -108,7 +105,7 @@ export const get = command({
     else if (values.length === 1) context.terminal.outBytes(values[0]!);
     else if (values.length > 1) {
       const advice = "read them without --raw, then put one value with the context";
-      throw new CommandError(`${values.length} siblings: ${advice}`, EXIT.siblings);
+      throw new CommandError(`the key has ${values.length} siblings: ${advice}`, EXIT.siblings);
     }
     return values.length === 0 ? EXIT.notFound : EXIT.done;
   },

@@ -36,7 +36,9 @@ export const restore = command({
     const notHere = flags.all ? othersOf(all) : [];
     const isOneCluster = new Set(all.flatMap(({ ring }) => ring?.clusterId ?? [])).size <= 1;
     const isDone = isOneCluster && all.every(({ damage }) => damage.length === 0);
-    const members = all.map(inJson);
+    const members = all.map(({ manifest: { files: _, ...manifest }, damage, path }) => (
+      { restored: damage.length === 0, path, damage, ...manifest }
+    ));
     const result = flags.all ? { restored: isDone, isOneCluster, members, notHere } : members[0];
     const inWords = (_: unknown, paint: Paint) =>
       all.map((one) => showRestoration(one, paint)).join("") + showRest(all, notHere, isOneCluster, paint);
@@ -44,10 +46,6 @@ export const restore = command({
     return isDone ? EXIT.done : EXIT.failed;
   },
 });
-
-function inJson({ manifest: { files: _, ...manifest }, damage, path }: Restored) {
-  return { restored: damage.length === 0, path, damage, ...manifest };
-}
 
 /** The addresses of the members that were not restored, because their backup is missing or damaged. */
 function othersOf(all: readonly Restored[]): string[] {

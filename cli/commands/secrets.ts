@@ -61,11 +61,9 @@ export const certificateNew = command({
 
 /** Read the files of the certificate authority in the directory. If there are none, create a new authority. */
 async function authorityIn(terminal: Terminal, at: (file: string) => string): Promise<Signed> {
-  if (terminal.hasFile(at("authority.pem"))) {
-    return {
-      certificate: terminal.readFile(at("authority.pem")),
-      key: terminal.readSecret(at("authority.key")),
-    };
+  const path = at("authority.pem");
+  if (terminal.hasFile(path)) {
+    return { certificate: terminal.readFile(path), key: terminal.readSecret(at("authority.key")) };
   }
   const { newAuthority } = await import("../certificates.ts");
   const authority = await newAuthority();

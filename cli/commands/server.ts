@@ -14,6 +14,8 @@ export const server = command({
   summary: "Run a node; without a configuration it is a cluster of one",
   details: "Every field of the file is also a flag and a DENAMO_* variable: quorum.n is --quorum-n and\n" +
     "DENAMO_QUORUM_N. Flags beat variables, which beat the file, which beats defaults.\n" +
+    "Start each node of a cluster with --seeds, also when you start it again. Otherwise a node that has lost its\n" +
+    "data may take writes that its cluster never gets.\n" +
     "After SIGTERM or SIGINT the node answers the requests under way, and exits 0. A second signal ends it at once.\n" +
     "A node that has left its cluster ends by itself, and exits 0.",
   examples: ["server", "server --config-path cli/conf/node_1.json", "server -p 3002 --seeds 127.0.0.1:3001"],
@@ -43,15 +45,16 @@ export const server = command({
     if (problem !== null) throw new CommandError(problem, EXIT.usage);
     const others = otherAuthorities(terminal.variables());
     if (others !== null && hasSecret) say(others);
+    if (config.seeds.length === 0 && await isNew(config, context)) say(FOUNDS);
 
     const input = flags["stop-with-input"] === true ? [terminal.readInput()] : [];
     const stopped = Promise.race([signalled, ...input]).then(() => {});
-    const started = context.startNode({ ...nodeOptions(config), ...keys }).catch((error) => {
-      throw new CommandError(error);
+    const started = context.startNode({ ...nodeOptions(config), ...keys }).catch(async (error) => {
+      const { asRefusal } = await import("../../actors/node/offline/directory.ts");
+      throw new CommandError(asRefusal(settings.dataDirectory(config), error));
     });
     const node = await Promise.race([started, signalled]);
-    // A signal arrived while the node was starting. End the process without stopping the node: the next start recovers
-    // as after a power cut.
+    // A signal arrived during the start. End the process at once: the next start recovers as after a power cut.
     if (!node) return;
     terminal.out(`denamo: serving on ${formatAddress(node.endpoint)}\n`);
     const unfollow = followKeys(node, keys, readKeys, (await context.environment()).log);
@@ -64,7 +67,22 @@ export const server = command({
   },
 });
 
-/** Merge the flags, the variables and the file. Each error message names the source of the problem. */
+const FOUNDS =
+  "this node has no data and no seeds, so it founds a new cluster; if it belongs to a cluster already, " +
+  "stop it, and start it with --seeds HOST:PORT";
+
+/** Whether the node has no data yet. False if the directory cannot be read: then the start reports the reason. */
+async function isNew(config: settings.Config, context: Context): Promise<boolean> {
+  const { isEmpty } = await import("../../actors/node/files.ts");
+  const { disk } = await context.environment();
+  try {
+    return isEmpty(disk, settings.dataDirectory(config));
+  } catch {
+    return false;
+  }
+}
+
+/** Merge the settings in flags, environment variables and the file. An error message says which of them is wrong. */
 function configure(flags: Readonly<Record<string, unknown>>, { terminal }: Context) {
   const environment = terminal.variables();
   const variables = settings.readVariables(environment);
@@ -87,19 +105,16 @@ function configure(flags: Readonly<Record<string, unknown>>, { terminal }: Conte
   return { config: resolved.config, warnings: variables.ignored };
 }
 
-/** Warns if Deno trusts other authorities. They could create certificates that look like those of a node. */
+/** Warns if Deno trusts other certificate authorities. They could create certificates that look like a node's. */
 function otherAuthorities(variables: Readonly<Record<string, string>>): string | null {
   const { DENO_CERT = "", DENO_TLS_CA_STORE = "" } = variables;
-  const name = DENO_CERT !== ""
-    ? "DENO_CERT"
-    : DENO_TLS_CA_STORE.includes("system")
-    ? "DENO_TLS_CA_STORE"
-    : null;
+  const trustsSystem = DENO_TLS_CA_STORE.includes("system");
+  const name = DENO_CERT !== "" ? "DENO_CERT" : trustsSystem ? "DENO_TLS_CA_STORE" : null;
   return name &&
     `${name} is set: its authorities could issue certificates that look like a node's; start denamo without it`;
 }
 
-/** Returns an error message if the directory would be new, but there is data of a stopped node next to it. */
+/** Returns an error message if the node would start empty, although data of a stopped node is next to its directory. */
 async function wrongDirectory(
   flags: Readonly<Record<string, unknown>>,
   config: settings.Config,
@@ -123,24 +138,12 @@ async function wrongDirectory(
 /** The configuration as `Node.start` expects it, without secrets and certificates. */
 function nodeOptions(config: settings.Config): NodeOptions {
   const { host, port, advertise, cluster, seeds, zone, weight, partitions, conflicts } = config;
+  const { "quorum.n": n, "quorum.r": r, "quorum.w": w, "quorum.sloppy": sloppy } = config;
   const sync = config["storage.sync"];
   const endpoint = config["tracing.endpoint"];
   return given({
-    host,
-    port,
-    advertise,
-    cluster,
-    seeds,
-    zone,
-    weight,
-    partitions,
-    quorum: {
-      n: config["quorum.n"],
-      r: config["quorum.r"],
-      w: config["quorum.w"],
-      sloppy: config["quorum.sloppy"],
-    },
-    conflicts,
+    ...{ host, port, advertise, cluster, seeds, zone, weight, partitions, conflicts },
+    quorum: { n, r, w, sloppy },
     heartbeat: { fanout: config["heartbeat.fanout"], interval: config["heartbeat.interval"] },
     storage: given({
       engine: config["storage.engine"],

@@ -36,18 +36,15 @@ export function showStatus(status: NodeStatus, paint: Paint): string {
     ...facts(status, paint).map(([name, text]) => `${paint.dim(name.padEnd(12))}${text}`),
     "",
   ];
-  const actors = status.actors.map((actor) => [
-    actor.name,
-    String(actor.handled),
-    String(actor.waiting),
-    actor.refused > 0 ? paint.yellow(String(actor.refused)) : "0",
-    actor.restarts > 0 ? paint.yellow(String(actor.restarts)) : "0",
-  ]);
+  const marked = (count: number) => count > 0 ? paint.yellow(String(count)) : "0";
+  const actors = status.actors.map(({ name, handled, waiting, refused, restarts }) => {
+    return [name, String(handled), String(waiting), marked(refused), marked(restarts)];
+  });
   return lines.join("\n") + "\n" +
     table(paint, ["actor", ">handled", ">waiting", ">refused", ">restarts"], actors);
 }
 
-/** One row for each part of the node. Rows without text are left out. */
+/** Returns the rows of the table that describes the node. Rows without text are left out. */
 function facts(status: NodeStatus, paint: Paint): [name: string, text: string][] {
   const { coordinator, store, copies, repair, messages, connections, openHttp } = status;
   const { engine } = store;
@@ -87,7 +84,7 @@ function facts(status: NodeStatus, paint: Paint): [name: string, text: string][]
   return rows.filter(([, text]) => text !== "");
 }
 
-/** Members normally compare their tables of users more often. An older age is highlighted. */
+/** If the node has not compared its table of users with other members for this long, that time is highlighted. */
 const OLD_USERS_MS = 60_000;
 
 function usersKnown({ users, ageMs }: NodeStatus["access"], paint: Paint): string {
@@ -95,7 +92,7 @@ function usersKnown({ users, ageMs }: NodeStatus["access"], paint: Paint): strin
   return `${counted(users, "user")}, ${isNew ? asOf(ageMs) : paint.yellow(asOf(ageMs))}`;
 }
 
-/** `ageMs` is null if the table of users was not compared with other members since the node started. */
+/** Says when the table of users was last compared with other members. `ageMs` is null if it never was. */
 export function asOf(ageMs: number | null): string {
   return ageMs === null ? "not compared with other members yet" : `as of ${duration(ageMs)} ago`;
 }

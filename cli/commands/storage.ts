@@ -1,5 +1,3 @@
-/** The commands for the data directory of a stopped node. */
-
 import type { Compactions, DirectorySummary, Verification } from "../../actors/node/offline/inspect.ts";
 import type { DumpedKey } from "../../actors/node/offline/dump.ts";
 import type { Sibling } from "../../actors/objects/object.ts";
@@ -164,7 +162,7 @@ export const storageDump = command({
   },
 });
 
-/** Returns the name of a key as clients know it, and the kind and the name of the item if the key is one. */
+/** Returns the key as clients know it. For an item of a key, also returns the type and the name of the item. */
 function namesOf({ key: stored }: DumpedKey): Record<string, string> {
   const { key, item } = readStoredKey(stored) ?? { key: stored };
   const [type] = Object.entries(ITEM_TYPES).find(([, type]) => type === item?.type) ?? [String(item?.type)];

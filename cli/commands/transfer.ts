@@ -1,7 +1,4 @@
-/**
- * `denamo export` writes all keys of a cluster to a file, and `denamo import` writes them back. Unlike a backup, the
- * file has one copy of each value, fits any cluster, and can be read by other programs.
- */
+/** `denamo export` and `import`. Unlike a backup, an exported file fits any cluster, and other programs can read it. */
 
 import { partitionOf } from "../../actors/ring_manager/ring.ts";
 import { ITEM_TYPES, type ItemType } from "../../actors/objects/stored_key.ts";
@@ -19,10 +16,10 @@ import { counted, size } from "../paint.ts";
 import { Progress } from "../progress.ts";
 
 const MOST_AT_ONCE = 32;
-/** A request that fails for a reason that may pass is repeated for this long. */
+/** A request that fails with a temporary error is repeated for this long. */
 const PATIENCE_MS = 60_000;
 const PAUSE_MS = 500;
-/** The codes of failures that do not pass: the same request would fail again. */
+/** The codes of permanent errors. The same request would fail again, so it is not repeated. */
 const FINAL = new Set(["bad-request", "too-large", "forbidden", "bad-context", "too-many-siblings"]);
 
 export const exportKeys = command({
@@ -74,7 +71,7 @@ async function exportAll(client: NodeClient, prefix: string, context: Context, o
       last = key;
       sum.values += found.values.length;
       sum.sizeBytes += new TextEncoder().encode(line).length;
-      // The keys are listed partition by partition.
+      // The keys are listed partition by partition, so the partition of this key shows the progress.
       const done = partitionOf(key, partitions) / partitions;
       progress.show(done, `${counted(sum.keys, "key")}, ${size(sum.sizeBytes)}`);
     }
@@ -84,7 +81,7 @@ async function exportAll(client: NodeClient, prefix: string, context: Context, o
   return sum;
 }
 
-/** A key or an item to export. `found` is absent for a key, whose value is not read yet. */
+/** A key to export, or one of its items (named values). `found` is absent for a key: its values are read later. */
 interface Listed extends ExportedName {
   readonly found?: GetResult;
 }
@@ -121,15 +118,15 @@ export const importKeys = command({
     const lines = terminal.readLines(path!);
     await using client = await connectTo(flags, context);
     const progress = new Progress(terminal);
-    const sum = { lines: skip, keys: 0, values: 0, expired: 0 }; // `lines` includes those that were skipped
+    const sum = { lines: skip, keys: 0, values: 0, expired: 0 }; // `lines` includes the skipped lines
     let isStopped = false;
     let last: Uint8Array | null = null;
     const forget = terminal.onStop(() => {
-      if (isStopped) terminal.exit(EXIT.failed); // the second signal
+      if (isStopped) terminal.exit(EXIT.failed); // a second signal ends the process at once
       isStopped = true;
     });
     const { clock } = await context.environment();
-    const write = (line: NumberedLine) => importLine(client, clock, line);
+    const write = (line: readonly [number, string]) => importLine(client, clock, line);
     try {
       for await (const written of inOrder(numbered(lines, skip, () => isStopped), MOST_AT_ONCE, write)) {
         sum.lines++;
@@ -139,9 +136,12 @@ export const importKeys = command({
         sum.expired += written.expired;
         progress.show(lines.readBytes / (lines.sizeBytes ?? Infinity), counted(sum.keys, "key"));
       }
-      if (isStopped) throw new CommandError("stopped");
+      if (isStopped) throw new CommandError("the import was stopped");
     } catch (error) {
-      throw withAdvice(error, sum.lines);
+      if (sum.lines > 0 && (error instanceof CommandError || isRequestFailure(error))) {
+        error.message += `; to go on, add --skip ${sum.lines}`;
+      }
+      throw error;
     } finally {
       progress.clear();
       forget();
@@ -153,19 +153,13 @@ export const importKeys = command({
   },
 });
 
-/** A line of the file. The first line has the number 1. */
-interface NumberedLine {
-  readonly number: number;
-  readonly text: string;
-}
-
-/** Returns the lines after the first `skip` lines, until `isStopped` returns true. */
+/** Returns the lines after the first `skip` lines, each with its line number, until `isStopped` returns true. */
 async function* numbered(lines: AsyncIterable<string>, skip: number, isStopped: () => boolean) {
   let number = 0;
   try {
     for await (const text of lines) {
       if (isStopped()) return;
-      if (++number > skip) yield { number, text };
+      if (++number > skip) yield [number, text] as const;
     }
   } catch (error) {
     throw new CommandError(`after line ${number}: ${reasonOf(error)}`);
@@ -173,7 +167,7 @@ async function* numbered(lines: AsyncIterable<string>, skip: number, isStopped: 
 }
 
 /** Write the key or item of one line. Returns the key, how many values were written, and how many had expired. */
-async function importLine(client: NodeClient, clock: Clock, { number, text }: NumberedLine) {
+async function importLine(client: NodeClient, clock: Clock, [number, text]: readonly [number, string]) {
   if (text.trim() === "") return { key: new Uint8Array(0), values: 0, expired: 0 };
   let line: ExportedKey;
   try {
@@ -191,7 +185,7 @@ async function importLine(client: NodeClient, clock: Clock, { number, text }: Nu
     ...(contentType !== null && { contentType }),
   });
   const [target, name] = item === undefined ? [client, key] : [client.items(key, item.type), item.name];
-  // If a write fails, begin with the first value again: it replaces all others. So no value is written twice.
+  // If a write fails, begin with the first value again: `set` replaces all values, so none is stored twice.
   await patiently(clock, async () => {
     await target.set(name, first.value, terms(first));
     for (const other of others) await target.put(name, other.value, terms(other));
@@ -199,13 +193,7 @@ async function importLine(client: NodeClient, clock: Clock, { number, text }: Nu
   return { key, values: 1 + others.length, expired };
 }
 
-function withAdvice(error: unknown, lines: number): unknown {
-  if (!(error instanceof CommandError) && !isRequestFailure(error)) return error;
-  if (lines > 0) error.message += `; to go on, add --skip ${lines}`;
-  return error;
-}
-
-/** Repeats a request while it fails for a reason that may pass. */
+/** Repeat a request while it fails with a temporary error. */
 async function patiently<T>(clock: Clock, request: () => Promise<T>): Promise<T> {
   for (const until = clock.now() + PATIENCE_MS;;) {
     try {

@@ -152,7 +152,7 @@ Deno.test("import: a write that fails for a while is repeated, and its siblings 
   assertEquals(world.store.get("k")?.length, 3);
 });
 
-Deno.test("import: a failure that does not pass ends the import, with the exit code of the failure", async () => {
+Deno.test("import: a permanent failure ends the import, with the exit code of the failure", async () => {
   const { environment, clock } = fake();
   const files = { keys: LINES + line("k", { value: "a" }, { value: "b" }) };
   const forbidden = await denamo(["import", "keys"], new Shaky({ environment, files }, 1, "forbidden"));
@@ -163,7 +163,7 @@ Deno.test("import: a failure that does not pass ends the import, with the exit c
   assertEquals((await unmet).code, 5);
 });
 
-Deno.test("import: a signal ends it after the writes under way", async () => {
+Deno.test("import: after a signal, it completes the writes under way, and ends", async () => {
   const world = new World({ files: { keys: LINES } });
   const connect = world.connect.bind(world);
   world.connect = async (addresses) => {

@@ -56,7 +56,8 @@ async function setPassword(
   await using client = await connectTo(where, context);
   const { authority } = await client.admin("users", {});
   if (authority === null) {
-    throw new CommandError("this cluster has no secret and no users: everybody may do everything");
+    const advice = 'make one with "denamo secret new FILE", and start every node with --secret-path FILE';
+    throw new CommandError(`users need a cluster with a secret: ${advice}`);
   }
   const { random } = await context.environment();
   const password = random.bytes(PASSWORD_BYTES).toBase64({ alphabet: "base64url" });

@@ -3,7 +3,7 @@ import { answer, command, JSON_FLAG } from "../command.ts";
 import { toggled } from "../flags.ts";
 import { paint, table } from "../paint.ts";
 
-/** The licences of the packages in the program, and of what runs it. A test compares the list with the packages. */
+/** The licences of the runtime and of the packages in the program. A test compares the list with the packages. */
 export const LICENCES: Readonly<Record<string, string>> = {
   "denamo": configuration.license,
   "deno": "MIT",
@@ -24,7 +24,7 @@ export const LICENCES: Readonly<Record<string, string>> = {
   "asn1js@3.1.0": "BSD-3-Clause",
   "deno-std@1.4.0": "MIT",
   "htm@3.1.1": "Apache-2.0",
-  "preact": "MIT", // a part of htm
+  "preact": "MIT", // the package htm contains it
   "pvtsutils@1.3.6": "MIT",
   "pvutils@1.2.0": "MIT",
   "reflect-metadata@0.2.2": "Apache-2.0",
@@ -54,7 +54,7 @@ export const version = command({
 /** The compiled program reads its commit from this file, which `deno task compile` puts into it. */
 export const COMMIT_FILE = "dist/commit";
 
-/** Returns the commit from which this program was made. Null if it is neither a checkout nor made from one. */
+/** Returns the commit from which this program was made; null if it is unknown. */
 function ownCommit(): string | null {
   const root = new URL("../../", import.meta.url);
   return Deno.build.standalone ? read(new URL(COMMIT_FILE, root)) || null : commitOf(root);

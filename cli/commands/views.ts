@@ -64,12 +64,11 @@ export const ring = command({
 
 const LETTERS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 
-/** If there are more members than letters, the letters repeat. */
 function letter(index: number): string {
   return LETTERS[index % LETTERS.length]!;
 }
 
-/** Each partition is the letter of its first owner. Each line begins with the number of its first partition. */
+/** Show each partition as the letter of its first owner. Each line begins with the number of its first partition. */
 export function showRing(view: RingView, paint: Paint, columns: number): string {
   const { members, owners } = view;
   const perLine = columns >= 72 ? 64 : 32;

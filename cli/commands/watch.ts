@@ -19,13 +19,13 @@ export const watch = command({
     const { clock } = await context.environment();
     {
       await using client = await connectTo(flags, context);
-      await client.admin("overview", {}); // fails with a clear message if this user may not ask
+      await client.admin("overview", {}); // fails with a clear message if this user has no permission
     }
     const observer = new Observer(formatAddress(flags), context, clock);
     const { promise: quit, resolve: end } = Promise.withResolvers<"quit">();
     const unlisten = terminal.onStop(() => end("quit"));
     const display = terminal.interactive
-      ? new Window(terminal, clock, observer.history, () => end("quit"))
+      ? new Window(terminal, observer, () => end("quit"))
       : new Lines(terminal, clock);
     try {
       while (!terminal.abandoned) {

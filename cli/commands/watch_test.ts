@@ -14,7 +14,7 @@ function started(interactive: boolean) {
   return { clock, admin, world, ended: run(["watch"], world) };
 }
 
-Deno.test("watch: it writes only the lines that have changed, and gives the window back after q", async () => {
+Deno.test("watch: it writes only the lines that have changed, and restores the terminal after q", async () => {
   const { clock, admin, world, ended } = started(true);
   await clock.advance(0);
   assertMatch(world.stdout, /shop.*1 of 3 alive.*asking 127\.0\.0\.1:3001 {3}q quits/);
@@ -29,7 +29,7 @@ Deno.test("watch: it writes only the lines that have changed, and gives the wind
   assertEquals([await ended, world.press, world.open], [0, null, 0]);
 });
 
-Deno.test("watch: without a window it prints lines, and a signal ends it", async () => {
+Deno.test("watch: without a terminal it prints one line after the other, and a signal ends it", async () => {
   const { clock, admin, world, ended } = started(false);
   await clock.advance(9_000);
   assertMatch(world.stdout, /^\d\d:\d\d:\d\d {2}healthy: 1 of 3 alive, .*\n$/);

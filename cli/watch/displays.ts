@@ -1,10 +1,9 @@
 /** The two ways in which `denamo watch` shows a cluster: in the whole window of a terminal, or in lines. */
 
-import type { History } from "../../actors/operator/history.ts";
 import type { Clock } from "../../actors/runtime/environment.ts";
-import { type Paint, paint } from "../paint.ts";
+import { paint } from "../paint.ts";
 import type { Terminal } from "../terminal.ts";
-import type { Look } from "./observer.ts";
+import type { Look, Observer } from "./observer.ts";
 import { drawPage, lineOf, timeOf } from "./page.ts";
 
 /** Without a window, the state of the cluster is printed this often. Events are printed at once. */
@@ -12,17 +11,12 @@ const LINE_MS = 10_000;
 
 /** Prints the state of the cluster at intervals, and a line for each event. */
 export class Lines {
-  readonly #terminal: Terminal;
-  readonly #clock: Clock;
   #isSilent = false;
   #printedAt = -Infinity;
 
-  constructor(terminal: Terminal, clock: Clock) {
-    this.#terminal = terminal;
-    this.#clock = clock;
-  }
+  constructor(readonly terminal: Terminal, readonly clock: Clock) {}
 
-  /** Show a new state. Null if no member answers. */
+  /** Show the latest state of the cluster. `look` is null if no member answers. */
   show(look: Look | null): void {
     if (look === null) {
       if (!this.#isSilent) this.#print("no member answers");
@@ -30,7 +24,7 @@ export class Lines {
       return;
     }
     for (const { text } of look.news) this.#print(text);
-    const now = this.#clock.now();
+    const now = this.clock.now();
     if (this.#isSilent || now >= this.#printedAt + LINE_MS) {
       this.#print(lineOf(look));
       this.#printedAt = now;
@@ -39,11 +33,11 @@ export class Lines {
   }
 
   #print(text: string): void {
-    this.#terminal.out(`${timeOf(this.#clock.wall())}  ${text}\n`);
+    this.terminal.out(`${timeOf(this.clock.wall())}  ${text}\n`);
   }
 }
 
-/** How far each key moves the table of the members, as the terminal sends the key. */
+/** Maps what the terminal sends for a pressed key to the number of rows by which the table of members scrolls. */
 const STEPS: Readonly<Record<string, number>> = {
   "\x1b[A": -1,
   "\x1bOA": -1,
@@ -60,22 +54,14 @@ const QUIT: readonly string[] = ["q", "Q", "\x03"];
 
 /** Draws a page in the whole window again and again. Only lines that have changed are written, so nothing flickers. */
 export class Window {
-  readonly #terminal: Terminal;
-  readonly #clock: Clock;
-  readonly #paint: Paint;
-  readonly #history: History;
   #last: Look | null = null;
   #answeredAt: number;
   #skipped = 0;
   #drawn: readonly string[] = [];
 
-  /** Take the window. `onQuit` is called when the user wants to end the command. */
-  constructor(terminal: Terminal, clock: Clock, history: History, onQuit: () => void) {
-    this.#terminal = terminal;
-    this.#clock = clock;
-    this.#paint = paint(this.#terminal.coloured);
-    this.#history = history;
-    this.#answeredAt = this.#clock.now();
+  /** Take over the window of the terminal. `onQuit` is called when the user wants to end the command. */
+  constructor(readonly terminal: Terminal, readonly observer: Observer, onQuit: () => void) {
+    this.#answeredAt = observer.clock.now();
     const onKey = (key: string) => {
       if (QUIT.includes(key[0]!)) return onQuit();
       this.#skipped = Math.max(0, this.#skipped + (STEPS[key] ?? 0));
@@ -83,33 +69,30 @@ export class Window {
     };
     const onResize = () => {
       this.#drawn = [];
-      this.#terminal.out("\x1b[2J"); // clear the window
+      this.terminal.out("\x1b[2J"); // clear the window
       this.#draw();
     };
-    this.#terminal.takeWindow(onKey, onResize);
+    this.terminal.takeWindow(onKey, onResize);
   }
 
   show(look: Look | null): void {
     if (look !== null) {
       this.#last = look;
-      this.#answeredAt = this.#clock.now();
+      this.#answeredAt = this.observer.clock.now();
     }
     this.#draw();
   }
 
   #draw(): void {
     if (this.#last === null) return;
-    const { columns, rows } = this.#terminal;
-    const silentMs = this.#clock.now() - this.#answeredAt;
-    const { lines, skipped } = drawPage(
-      { look: this.#last, history: this.#history, silentMs, skipped: this.#skipped },
-      { columns, rows },
-      this.#paint,
-    );
+    const { history, clock } = this.observer;
+    const silentMs = clock.now() - this.#answeredAt;
+    const page = { look: this.#last, history, silentMs, skipped: this.#skipped };
+    const { lines, skipped } = drawPage(page, this.terminal, paint(this.terminal.coloured));
     const changed = lines.map((line, row) =>
       line === this.#drawn[row] ? "" : `\x1b[${row + 1};1H${line}\x1b[K`
     );
-    this.#terminal.out(changed.join(""));
+    this.terminal.out(changed.join(""));
     this.#drawn = lines;
     this.#skipped = skipped;
   }

@@ -8,12 +8,12 @@ import { sleep } from "../../actors/runtime/periodic.ts";
 import type { Context } from "../command.ts";
 import { isRequestFailure, type NodeClient } from "../node_client.ts";
 
-/** A member that needs longer than this to connect or to answer counts as silent. */
+/** If a member needs longer than this to connect or to answer, the other members are asked. */
 const PATIENCE_MS = 2_000;
-/** How many members are asked at the same time if the last one is silent. */
+/** How many members are asked at the same time if the one that answered last is silent. */
 const MOST_ASKED = 10;
 const SAMPLES = 60;
-/** The speed of a membership change is measured over the last half minute, and over this time at least. */
+/** The speed of a membership change is measured over the last half minute, and is unknown in the first five seconds. */
 const WINDOW_MS = 30_000, LEAST_MS = 5_000;
 
 /** The cluster at one moment. */
@@ -27,21 +27,15 @@ export type Look = Overview & {
 
 export class Observer {
   readonly history: History = new History(SAMPLES);
-  readonly #context: Context;
-  readonly #clock: Clock;
   readonly #estimate = new Estimate();
-  /** The address that the user has named. The cluster may know the node by another one. */
-  readonly #named: string;
-  /** All addresses, in the order in which they are asked if the last member is silent. */
+  /** The addresses of the members. They are asked in this order if the member that answered last is silent. */
   #addresses: string[];
   #client: NodeClient | null = null;
   #last: Look | null = null;
 
-  constructor(address: string, context: Context, clock: Clock) {
-    this.#named = address;
-    this.#addresses = [address];
-    this.#context = context;
-    this.#clock = clock;
+  /** @param named the address that the user has given; the cluster may know this node by another address */
+  constructor(readonly named: string, readonly context: Context, readonly clock: Clock) {
+    this.#addresses = [named];
   }
 
   async look(): Promise<Look | null> {
@@ -51,21 +45,20 @@ export class Observer {
     const sorted = members.toSorted((a, b) =>
       Number(b.liveness === "alive") - Number(a.liveness === "alive")
     );
-    this.#addresses = [...new Set([...sorted.map(({ address }) => address), this.#named])];
-    const asked = members.find(({ id }) => id === node)?.address ?? this.#named;
-    const switched = this.#last === null || this.#last.node === node ? [] : [
-      {
-        ...{ atMs, kind: "member", isGood: false } as const,
-        text: `${this.#last.asked} does not answer; now asking ${asked}`,
-      },
-    ];
+    this.#addresses = [...new Set([...sorted.map(({ address }) => address), this.named])];
+    const asked = members.find(({ id }) => id === node)?.address ?? this.named;
+    const switched: News[] = [];
+    if (this.#last !== null && this.#last.node !== node) {
+      const text = `${this.#last.asked} does not answer; now asking ${asked}`;
+      switched.push({ atMs, kind: "member", isGood: false, text });
+    }
     this.history.news.push(...switched);
     return this.#last = {
       ...overview,
       asked,
       problems: problems.map((problem) => ({ ...problem, message: messageOf(problem, overview) })),
       news: [...switched, ...this.history.add(overview)],
-      movesLeftMs: this.#estimate.take(change, this.#clock.now()),
+      movesLeftMs: this.#estimate.take(change, this.clock.now()),
     };
   }
 
@@ -76,16 +69,16 @@ export class Observer {
   #askOthers(): Promise<Overview | null> {
     const some = this.#addresses.splice(0, MOST_ASKED);
     this.#addresses.push(...some);
-    return this.#ask(some.map((address) => this.#context.connect(address)));
+    return this.#ask(some.map((address) => this.context.connect(address)));
   }
 
-  /** Resolves to the first answer. Keeps its connection, and closes the others. */
+  /** Ask several members, and resolve to the first answer. Keeps the connection to that member, and closes the rest. */
   async #ask(clients: readonly (NodeClient | Promise<NodeClient>)[]): Promise<Overview | null> {
     const answers = clients.map(async (connecting) => {
       const client = await connecting;
       return { client, overview: await client.admin("overview", {}, { timeoutMs: PATIENCE_MS }) };
     });
-    const silence = sleep(this.#clock, PATIENCE_MS).then(() => null);
+    const silence = sleep(this.clock, PATIENCE_MS).then(() => null);
     const first = await Promise.race([Promise.any(answers), silence]).catch(({ errors }: AggregateError) => {
       const bug = errors.find((error) => !isRequestFailure(error));
       if (bug !== undefined) throw bug;
@@ -104,7 +97,7 @@ export class Estimate {
   #since: number | null = null;
   #seen: { readonly at: number; readonly bytesLeft: number }[] = [];
 
-  /** Take the progress of the change at the time `now`. Returns how many milliseconds are left; null if unknown. */
+  /** Record the progress of a membership change. Returns about how many milliseconds are left; null if unknown. */
   take(moves: MovesView | null, now: number): number | null {
     if (moves === null || moves.since !== this.#since) this.#seen = [];
     this.#since = moves?.since ?? null;

@@ -89,7 +89,7 @@ Deno.test("watch: in a large cluster all members are asked in turn until one ans
   assertEquals(asked, [undefined, undefined, undefined, "m:40"]);
 });
 
-Deno.test("watch: the rest of a membership change is estimated from the bytes copied in the last half minute", () => {
+Deno.test("watch: the remaining time of a membership change is estimated from the bytes copied in the last 30 s", () => {
   const moves = { since: 3, joining: "4", leaving: null, isGone: false, copying: 2, settling: 0 };
   const estimate = new Estimate();
   const take = (bytesLeft: number, now: number, since = 3) =>

@@ -13,7 +13,7 @@ export interface Page {
   readonly history: Pick<History, "samples" | "news">;
   /** For how many milliseconds no member has answered. */
   readonly silentMs: number;
-  /** How many members of the table are above the window. */
+  /** How many rows of the table of members are hidden above the visible ones. */
   readonly skipped: number;
 }
 
@@ -21,10 +21,10 @@ export interface Page {
 const SILENT_MS = 2_500;
 /** At least this many of the latest events are shown. */
 const EVENT_LINES = 3;
-/** The width of the name of a figure, and of the figure beside its chart. */
+/** The width of the name in a row of figures, and of the text between the name and the chart. */
 const NAME_COLUMNS = 10, FIGURE_COLUMNS = 46;
 
-/** Returns as many lines as the window has, and {@link Page.skipped}, which is lower if the table ends earlier. */
+/** Returns the lines of the window, and how many rows of the table are hidden above the visible ones. */
 export function drawPage(page: Page, { columns, rows }: Pick<Terminal, "columns" | "rows">, paint: Paint) {
   const { look, history: { news }, silentMs, skipped } = page;
   const top = [
@@ -36,7 +36,7 @@ export function drawPage(page: Page, { columns, rows }: Pick<Terminal, "columns"
     ...figures(page, columns, paint),
     "",
   ];
-  // Below that are the headings and the rows of the table, an empty line, the events, an empty line, and the keys.
+  // Four more lines are always needed: the table's headings, two empty lines, and the line that says what to press.
   const free = rows - top.length - 4;
   const latest = news.slice(-Math.max(EVENT_LINES, free - look.members.length));
   const room = Math.max(1, free - Math.max(1, latest.length));
@@ -49,9 +49,8 @@ export function drawPage(page: Page, { columns, rows }: Pick<Terminal, "columns"
     ...latest.length === 0 ? [paint.dim("no events yet")] : [],
     ...latest.map(({ atMs, text }) => `${paint.dim(timeOf(atMs))}  ${text}`),
   ].slice(0, rows - 1);
-  const keys = `asking ${look.asked}   q quits${
-    hidden === 0 ? "" : `   ↑ ↓ show the other ${hidden} members`
-  }`;
+  const scrolling = hidden === 0 ? "" : `   ↑ ↓ show the other ${hidden} members`;
+  const keys = `asking ${look.asked}   q quits${scrolling}`;
   const empty = new Array<string>(rows - 1 - lines.length).fill("");
   const all = [...lines, ...empty, paint.dim(keys)].map((line) => clip(line, columns));
   return { lines: all, skipped: first };
@@ -74,24 +73,14 @@ function figures({ look, history: { samples } }: Page, columns: number, paint: P
     const gap = " ".repeat(Math.max(2, FIGURE_COLUMNS - width(text)));
     return text + gap + paint.dim(chart(values, columns - NAME_COLUMNS - width(text + gap)));
   };
+  const requests = `${perSecond(reads)} reads/s, ${perSecond(writes)} writes/s, ${failed}`;
+  const latency = `p99 ${p99Ms?.toFixed(1)} ms at the slowest node`;
+  const latencies = samples.map(({ p99Ms }) => p99Ms ?? 0);
+  const kept = `${counted(hints, "write")} kept for others, ${size(hintBytes)}`;
   const rows: [name: string, text: string][] = [
-    [
-      "requests",
-      withChart(
-        `${perSecond(reads)} reads/s, ${perSecond(writes)} writes/s, ${failed}`,
-        samples.map(({ reads, writes }) => reads + writes),
-      ),
-    ],
-    [
-      "latency",
-      p99Ms === null
-        ? "unknown: too few requests"
-        : withChart(`p99 ${p99Ms.toFixed(1)} ms at the slowest node`, samples.map(({ p99Ms }) => p99Ms ?? 0)),
-    ],
-    [
-      "hints",
-      hints === 0 ? "none" : paint.yellow(`${counted(hints, "write")} kept for others, ${size(hintBytes)}`),
-    ],
+    ["requests", withChart(requests, samples.map(({ reads, writes }) => reads + writes))],
+    ["latency", p99Ms === null ? "unknown: too few requests" : withChart(latency, latencies)],
+    ["hints", hints === 0 ? "none" : paint.yellow(kept)],
   ];
   if (change !== null) {
     const left = movesLeftMs === null ? "" : `, about ${duration(movesLeftMs)} left`;
@@ -109,27 +98,24 @@ function perSecond(rate: number): string {
 
 const HEADINGS = ",node,>partitions,>reads/s,>writes/s,>p99 ms,>hints,>cpu,>memory,zone".split(",");
 
-/** The table of the members from the first to the second number. Members that are not alive come first. */
+/** Returns the lines of the table with the members from `from` up to `to`. Members that are not alive come first. */
 function memberTable(members: Look["members"], columns: number, paint: Paint, from: number, to: number) {
   const rank = { down: 0, suspect: 1, alive: 2 };
   const sorted = members.toSorted((a, b) =>
     rank[a.liveness] - rank[b.liveness] || a.address.localeCompare(b.address, "en", { numeric: true })
   );
-  const rows = sorted.slice(from, to).map((member) => {
-    const { summary, rates } = member;
-    return [
-      liveness(member.liveness, paint),
-      clip(member.address, Math.max(21, Math.floor(columns / 3))),
-      String(member.owns),
-      rates === null ? "" : perSecond(rates.reads),
-      rates === null ? "" : perSecond(rates.writes),
-      summary?.p99Ms?.toFixed(1) ?? "",
-      summary === null ? "" : String(summary.hints.reduce((sum, { count }) => sum + count, 0)),
-      rates === null || rates.cpu === null ? "" : `${Math.round(rates.cpu * 100)} %`,
-      summary === null || summary.residentBytes === null ? "" : size(summary.residentBytes),
-      member.zone,
-    ];
-  });
+  const rows = sorted.slice(from, to).map(({ summary, rates, ...member }) => [
+    liveness(member.liveness, paint),
+    clip(member.address, Math.max(21, Math.floor(columns / 3))),
+    String(member.owns),
+    rates === null ? "" : perSecond(rates.reads),
+    rates === null ? "" : perSecond(rates.writes),
+    summary?.p99Ms?.toFixed(1) ?? "",
+    summary === null ? "" : String(summary.hints.reduce((sum, { count }) => sum + count, 0)),
+    rates === null || rates.cpu === null ? "" : `${Math.round(rates.cpu * 100)} %`,
+    summary === null || summary.residentBytes === null ? "" : size(summary.residentBytes),
+    member.zone,
+  ]);
   // Leave out the last columns if the window is too narrow for them.
   for (let count = HEADINGS.length;; count--) {
     const lines = table(paint, HEADINGS.slice(0, count), rows.map((row) => row.slice(0, count))).trimEnd()

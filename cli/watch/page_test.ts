@@ -51,7 +51,7 @@ function pageOf(count: number, isChanging = false): Page {
 
 const plain = paint(false);
 
-Deno.test("watch: three healthy nodes fit a window of 80 by 24 characters", () => {
+Deno.test("denamo watch: the page about three healthy nodes fits into a terminal of 80 by 24 characters", () => {
   const { lines } = drawPage(pageOf(3), { columns: 80, rows: 24 }, plain);
   assertEquals(lines.filter((line) => line !== "").map((line) => line.trimEnd()), [
     "shop  3 of 3 alive  N 3 R 2 W 2  ring epoch 3",
@@ -68,7 +68,7 @@ Deno.test("watch: three healthy nodes fit a window of 80 by 24 characters", () =
   ]);
 });
 
-Deno.test("watch: in a large cluster the table begins with members that are down, and the arrow keys move it", () => {
+Deno.test("denamo watch: in a large cluster, the table shows members that are down first, and the arrow keys scroll it", () => {
   const page = pageOf(100, true);
   const something = { atMs: 0, kind: "member", isGood: null, text: "something" } as const;
   page.history.news.push(something);
@@ -85,7 +85,7 @@ Deno.test("watch: in a large cluster the table begins with members that are down
   assert(end.lines.some((line) => line.includes("10.0.0.100:3001")));
 });
 
-Deno.test("watch: the page never exceeds the window, and colours do not change the text", () => {
+Deno.test("denamo watch: the page is never larger than the terminal, and colours do not change its text", () => {
   const size = fc.record({
     columns: fc.integer({ min: 10, max: 200 }),
     rows: fc.integer({ min: 5, max: 80 }),
@@ -107,7 +107,7 @@ Deno.test("watch: the page never exceeds the window, and colours do not change t
   );
 });
 
-Deno.test("watch: without a window, one line describes the cluster", () => {
+Deno.test("denamo watch: if the output is not a terminal, one line describes the state of the cluster", () => {
   assertEquals(
     lineOf(pageOf(3).look),
     "healthy: 3 of 3 alive, 3,000 reads/s, 0.8 writes/s, 0 failures/s, p99 2.5 ms, 6 hints",

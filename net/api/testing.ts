@@ -1,7 +1,7 @@
 /**
  * Runs clusters within tests, on the real clock or in a simulation. In a simulation, it can also cause faults. This
  * module also exports the decision functions of a node (`NODE_CORES`). A test can replace one of them to plant a bug,
- * and then show that the bug is found.
+ * and then check that a simulation finds the bug.
  *
  * @example Test your application while messages are lost, links are cut, and processes end or are suspended
  * ```ts

@@ -12,8 +12,6 @@
  *
  * To save time, a call has no promise and no timer of its own. A single timer, the beat, checks all calls that are
  * under way.
- *
- * @module
  */
 
 import type { RingView } from "../../actors/operator/protocol.ts";
@@ -23,57 +21,43 @@ import { LIMITS } from "../../actors/runtime/limits.ts";
 import { Mailbox } from "../../actors/runtime/mailbox.ts";
 import type { ClientCore, ClientSettings } from "./client_core.ts";
 import { type ClientFailure, definitely } from "./errors.ts";
-import type { Hedges } from "./hedges.ts";
+import { Hedges } from "./hedges.ts";
 import { BEAT_MS, FITNESS, type Link } from "./link.ts";
-import { Links, reasonsOf } from "./links.ts";
+import { Links } from "./links.ts";
 import { adminCall, type Call, Pending } from "./pending.ts";
 import { remaining } from "../wire/control_codec.ts";
 import type { Frame } from "../wire/frame.ts";
 import { DONE, FAILED, GOT } from "../wire/messages/requests.ts";
 
-/** Each of these answers raises the limit for requests under way; see `Window`. The node counts the same answers. */
+/** Each of these answers raises the limit of requests under way on its connection; see `Window`. */
 const COUNTED: ReadonlySet<number> = new Set([GOT.number, DONE.number, FAILED.number]);
 
 /**
- * If a node owes answers and sends nothing for this many times the usual duration of a call, it counts as silent. The
- * next two constants are the shortest and the longest such time.
+ * If a node owes answers and sends nothing for this many times the usual duration of a call, it counts as silent. This
+ * time is at least `PATIENCE_MIN_MS` and at most `PATIENCE_MAX_MS`.
  */
 const PATIENCE = 4;
 const PATIENCE_MIN_MS = 160;
 const PATIENCE_MAX_MS = 1_000;
-/**
- * How often the client asks a node which members own the partitions. After a membership change, the owners keep
- * changing for a while.
- */
+/** How often the client asks which members own the partitions. The owners keep changing for a while after a join. */
 const RING_MS = 30_000;
 /** If the client's regular check comes this much too late, this process was suspended or busy. */
 const HELD_UP_MS = 200;
-
-/** The numbers of calls that were sent to more than one node. */
-export interface Resent {
-  /** The number of slow reads that were also sent to a second node. */
-  readonly hedged: number;
-  /** How often a call was sent to another node, because its first node was silent, disconnected or unable to serve. */
-  readonly moved: number;
-}
 
 /** The calls of one client that are under way. */
 export class Calls {
   readonly #core: ClientCore;
   readonly #clock: Clock;
   readonly #links: Links;
-  /** Why the last search for nodes found none; null if it found one. */
-  #whyNone: string | null = null;
-  readonly #hedges: Hedges;
+  readonly #hedges = new Hedges();
   readonly #pending = new Map<number, Pending>();
-  /** Calls that wait until a node can take more of them. */
+  /** Calls that wait because the connected nodes accept no more calls for now. */
   readonly #waiting = new Mailbox<Pending>(Infinity);
   /** Calls that wait until the client is connected to a node that can serve them. */
   readonly #stranded = new Set<Pending>();
   #last = 0;
-  /** The index of the link that was chosen last. The next search starts after it, so that equal nodes take turns. */
+  /** The index of the link that was chosen last. The next choice starts after it, so that the nodes take turns. */
   #chosen = 0;
-  #moved = 0;
   /**
    * Returns the addresses of the nodes that own a key; null if the client does not know them. A request that goes
    * directly to an owner saves a message between nodes (Dynamo, section 6.4).
@@ -87,33 +71,22 @@ export class Calls {
   #wasHeldUp = false;
   /** If a node owes answers and sends nothing for this many times {@link BEAT_MS}, the client treats it as silent. */
   #patienceBeats = PATIENCE_MIN_MS / BEAT_MS;
-  #isClosed = false;
 
   constructor(addresses: readonly string[], settings: ClientSettings) {
     this.#core = settings.core;
     this.#clock = settings.environment.clock;
-    this.#hedges = settings.core.hedges();
     this.#links = new Links(addresses, settings, this);
   }
 
-  get resent(): Resent {
-    return { hedged: this.#hedges.count, moved: this.#moved };
-  }
-
   /** Connect to a node. Resolves to null, or to the failure if no node can be reached. */
-  async connect(): Promise<ClientFailure | null> {
-    try {
-      await this.#links.connect();
-      return null;
-    } catch (error) {
-      return definitely("connect", reasonsOf(error));
-    }
+  connect(): Promise<ClientFailure | null> {
+    return this.#links.connect();
   }
 
   /** Send a call now, or as soon as there is a node for it. Returns the number of the call. */
   submit<T extends { readonly ok: true }>(call: Call<T>): number {
     const number = ++this.#last;
-    if (this.#isClosed) call.done(definitely("closed", "the client is closed"));
+    if (this.#links.isClosed) call.done(definitely("closed", "the client is closed"));
     else if (this.#pending.size >= LIMITS.requestsInFlight) {
       call.done(definitely("overloaded", `this client has ${LIMITS.requestsInFlight} calls under way`));
     } else {
@@ -131,7 +104,6 @@ export class Calls {
   }
 
   close(): void {
-    this.#isClosed = true;
     this.#beat?.cancel();
     this.#links.close();
     for (const pending of [...this.#pending.values()]) {
@@ -141,16 +113,16 @@ export class Calls {
 
   // --- choosing a node ---------------------------------------------------------------------------------------
 
-  /** How fit a node is; see {@link FITNESS}. */
+  /** Returns how usable a node is, as a number from {@link FITNESS}. A lower number is better. */
   fitnessOf(link: Link): number {
     const fitness = link.fitness(this.#beatAt, this.#patienceBeats);
     return fitness === FITNESS.fit && this.#links.isFar(link.node.address) ? FITNESS.far : fitness;
   }
 
   /**
-   * Choose the fittest of the nodes to which this call was not sent yet. Among equally fit nodes, one that can take
-   * more calls comes first, then one that owns the key, then the one with the fewest calls under way. Equal nodes take
-   * turns.
+   * Choose one of the nodes to which this call was not sent yet: the one with the lowest {@link FITNESS}. Among equal
+   * nodes, prefer one that accepts more calls, then one that owns the key, then the one with the fewest calls under
+   * way. If these are equal, too, the nodes take turns.
    */
   #choose(pending: Pending): Link | null {
     const { open } = this.#links;
@@ -195,7 +167,7 @@ export class Calls {
   #refusal(): ClientFailure | null {
     const [link] = this.#links.open;
     return link
-      ? definitely("unavailable", `${link.address}: ${link.refusing ?? "it is about to stop"}`)
+      ? definitely("unavailable", `${link.address}: ${link.about.refusing ?? "it is about to stop"}`)
       : null;
   }
 
@@ -221,24 +193,23 @@ export class Calls {
       this.#waiting.length > 0 && !link.isFull && !link.isRetired && this.fitnessOf(link) < FITNESS.silent
     ) {
       const pending = this.#waiting.take()!;
-      if (!this.#isOpen(pending)) continue;
+      if (!this.#pending.has(pending.number)) continue;
       if (pending.wasSentTo(link)) this.#stranded.add(pending);
       else this.#send(link, pending);
     }
   }
 
-  /** The members of the cluster have changed, and there are more members than the client connects to. */
+  /** Called when the members have changed. Asks soon which of them own the partitions. */
   onMembers(): void {
     this.#askForRingAt = 0;
   }
 
-  /** A node was found, or a search has ended. */
+  /** Called when a connection or the state of a node may have changed. Sends the calls that wait for a node. */
   onChange(): void {
-    if (this.#links.open.length > 0) this.#whyNone = null;
     for (const link of this.#links.open) this.#fill(link);
     const stranded = [...this.#stranded];
     this.#stranded.clear();
-    for (const pending of stranded) if (this.#isOpen(pending)) this.#place(pending);
+    for (const pending of stranded) if (this.#pending.has(pending.number)) this.#place(pending);
   }
 
   /**
@@ -246,11 +217,10 @@ export class Calls {
    * requests are for one particular node, so they fail at once.
    */
   onNoneFound(reason: string): void {
-    this.#whyNone = reason;
     for (const pending of [...this.#stranded]) {
       if (pending.call.key !== null) continue;
       this.#stranded.delete(pending);
-      if (this.#isOpen(pending)) this.#fail(pending, definitely("connect", reason));
+      if (this.#pending.has(pending.number)) this.#fail(pending, definitely("connect", reason));
     }
   }
 
@@ -286,9 +256,7 @@ export class Calls {
     pending.refusals = [...pending.refusals, { link, failure, afterMs }];
     const failures = pending.refusals.map(({ failure }) => failure);
     if (pending.call.kind === "once" || this.#core.isAnswer(failures)) return this.#fail(pending, failure);
-    if (this.#isHopeful(pending)) return;
-    this.#moved++;
-    this.#place(pending);
+    if (!this.#isHopeful(pending)) this.#place(pending);
   }
 
   /** Whether an answer may still come: the call was sent to a node that has not answered yet and is not silent. */
@@ -302,16 +270,9 @@ export class Calls {
       pending.inDoubt = pending.isLoose = true;
       const failure = definitely("lost", `the connection to ${link.address} broke: ${link.channel.closed}`);
       if (pending.call.kind === "once") this.#fail(pending, failure);
-      else if (!this.#isHopeful(pending)) {
-        this.#moved++;
-        this.#stranded.add(pending);
-      }
+      else if (!this.#isHopeful(pending)) this.#stranded.add(pending);
     }
     this.onChange();
-  }
-
-  #isOpen(pending: Pending): boolean {
-    return this.#pending.get(pending.number) === pending;
   }
 
   /**
@@ -340,7 +301,7 @@ export class Calls {
     pending.call.done(outcome);
   }
 
-  // --- the beat ----------------------------------------------------------------------------------------------
+  // --- the regular check of all calls ------------------------------------------------------------------------
 
   #startBeat(): void {
     this.#beatAt = this.#clock.now();
@@ -349,7 +310,7 @@ export class Calls {
 
   #onBeat(): void {
     this.#beat = null;
-    if (this.#isClosed) return;
+    if (this.#links.isClosed) return;
     // If this process was suspended, answers that came in time are still waiting in the sockets. Skip this check once,
     // so that the client reads them before it gives up any call.
     this.#wasHeldUp = !this.#wasHeldUp && this.#clock.now() - this.#beatAt > BEAT_MS + HELD_UP_MS;
@@ -388,9 +349,7 @@ export class Calls {
     if (!isSilent && !isSlow) return;
     const link = this.#choose(pending);
     if (link === null || link.isFull || this.fitnessOf(link) >= FITNESS.silent) return;
-    if (isSilent) this.#moved++;
-    else if (!this.#hedges.take()) return;
-    this.#send(link, pending);
+    if (isSilent || this.#hedges.take()) this.#send(link, pending);
   }
 
   #giveUp(pending: Pending, now: number): void {
@@ -405,7 +364,7 @@ export class Calls {
   /** Returns the failure of a call that was never sent. */
   #idleness(): ClientFailure {
     return this.#links.open.length === 0
-      ? definitely("connect", this.#whyNone ?? `${this.#links.names} cannot be reached`)
+      ? definitely("connect", this.#links.whyNone)
       : definitely("overloaded", "earlier calls were not answered in time");
   }
 }

@@ -5,7 +5,7 @@ import type { AskKind, Body, Reply } from "../../actors/runtime/protocol.ts";
 import { RealClock } from "../../actors/runtime/real/clock.ts";
 import { RealNetwork } from "../../actors/runtime/real/network.ts";
 import { RealRandom } from "../../actors/runtime/real/random.ts";
-import { Calls, type Resent } from "./calls.ts";
+import { Calls } from "./calls.ts";
 import { CLIENT_CORE, type ClientSettings } from "./client_core.ts";
 import { DenamoError, type Outcome, resultOf } from "./errors.ts";
 import { GetResult, type Written, written } from "./found.ts";
@@ -34,7 +34,7 @@ import { secured } from "../wire/secured.ts";
  * call rejects with a {@link DenamoError}. Its `definite` is true if the call certainly changed nothing.
  */
 export class Client implements AsyncDisposable {
-  /** The first of the given addresses. {@link Client.ping} and {@link Client.admin} ask the node there. */
+  /** The first of the given addresses. {@link Client.ping} and {@link Client.admin} always use this node. */
   readonly address: string;
   readonly #calls: Calls;
   /** Calls to the node at `address`. The same object as `#calls` if the client uses no other node. */
@@ -64,8 +64,8 @@ export class Client implements AsyncDisposable {
       ? addresses.split(/[,\s]+/).filter((address) => address !== "")
       : addresses;
     if (!Array.isArray(all) || all.length === 0 || !all.every((address) => typeof address === "string")) {
-      const needed = 'a client needs the address of a node, "host:port", or a list of them';
-      throw new TypeError(`${needed}, not ${JSON.stringify(addresses)}`);
+      const needed = '"host:port", or a list of them, not';
+      throw new TypeError(`a client needs the address of a node, ${needed} ${JSON.stringify(addresses)}`);
     }
     checkOptions("connect", options);
     const { secrets = [], authority, user, password = "" } = options;
@@ -106,7 +106,7 @@ export class Client implements AsyncDisposable {
     return written(await this.#verbs.write(keyOf(key), toBytes(value), terms));
   }
 
-  /** Delete a key, or with a `context` only the writes that it covers. A write at the same time survives. */
+  /** Delete a key. With the `context` of a read, deletes only the values that were read: a concurrent write stays. */
   async delete(key: Bytes, options: DeleteOptions = {}): Promise<Written> {
     checkOptions("delete", options);
     const terms = options.context ? options : { ...options, replace: true };
@@ -114,8 +114,8 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Write a key and resolve siblings yourself: the value replaces only the writes that the `context` covers. Most
-   * programs need {@link Client.set} or {@link Client.update} instead.
+   * Write a key and resolve siblings yourself: the new value replaces only the values that were read with the
+   * `context`. Most programs need {@link Client.set} or {@link Client.update} instead.
    */
   async put(key: Bytes, value: Bytes, options: PutOptions = {}): Promise<Written> {
     checkOptions("put", options);
@@ -127,7 +127,7 @@ export class Client implements AsyncDisposable {
    * returns null to delete the key, or undefined to change nothing. It must not be async. It may run more than once,
    * but only one of its results is written. The new value expires when the old one would have, and has the same content
    * type. Clients that update a key at the same time leave siblings, and the next update gets all of them. So `merge`
-   * has to combine values without losing a change: see the cart in `./client`.
+   * has to combine all values; `text()` returns only the youngest one. The module `./client` has an example.
    */
   async update(key: Bytes, merge: Merge, options: UpdateOptions = {}): Promise<Written> {
     checkOptions("update", options);
@@ -137,8 +137,8 @@ export class Client implements AsyncDisposable {
   /**
    * Add a number to a key, and return the new number. A missing key counts as 0, and `amount` may be negative or a
    * fraction. Concurrent increments all count, also while nodes cannot reach each other; then two clients may get the
-   * same number. If the call fails and its `definite` is false, the number may have been incremented: do not repeat the
-   * call if it must not count twice.
+   * same number. If the call fails and its `definite` is false, the number may have been incremented: repeat the call
+   * only if `amount` may count twice.
    */
   async increment(key: Bytes, amount = 1, options: CallOptions = {}): Promise<number> {
     checkOptions("increment", options);
@@ -147,7 +147,7 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * The items of a key: many values under one name, in order. A key can have several types of items at the same time.
+   * The items of a key: named values, sorted by name. A key can have several types of items at the same time.
    * Redis clients write the types `hash` (the fields of a hash and their values), `set` (its members) and `sortedSet`
    * (its members and their scores).
    */
@@ -158,7 +158,7 @@ export class Client implements AsyncDisposable {
   /**
    * List the keys of the whole cluster, in no particular order. A key that exists from the first step of the loop to
    * its end is returned at least once, and sometimes twice if the cluster is changing. A user gets only keys that he
-   * may read. Listing reads all keys, or all with the `prefix`, so it is for exports and maintenance.
+   * may read. This reads all keys, or all keys with the `prefix`, so use it only for exports and maintenance.
    */
   keys(options: KeysOptions = {}): AsyncIterableIterator<Uint8Array> {
     checkOptions("keys", options);
@@ -170,7 +170,7 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Like {@link Client.keys}, with what each key has: a value, items, or both.
+   * Like {@link Client.keys}, but also tells for each key whether it has a value, items, or both.
    *
    * @ignore
    */
@@ -186,12 +186,10 @@ export class Client implements AsyncDisposable {
   /** Resolve when the node at {@link Client.address} answers. */
   async ping(options: CallOptions = {}): Promise<void> {
     checkOptions("ping", options);
-    resultOf(
-      await new Promise<Outcome<{ readonly ok: true }>>((done) => this.#requests.ping(options, done)),
-    );
+    resultOf(await new Promise<Outcome<{ readonly ok: true }>>((done) => this.#requests.ping(options, done)));
   }
 
-  /** Send a question or a command to the operator of the node at {@link Client.address}. The reply is not validated. */
+  /** Send an administrative question or command to the node at {@link Client.address}. The reply is not validated. */
   async admin<K extends AskKind<OperatorProtocol>>(
     kind: K,
     body: Body<OperatorProtocol, K>,
@@ -217,8 +215,8 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Read a key without a promise, for benchmarks and tests. The call waits for no other calls, and is not tried again.
-   * `done` is called exactly once.
+   * Read a key without a promise, for benchmarks and tests. The call waits for no other calls, and is not repeated if
+   * it fails. `done` is called exactly once.
    *
    * @ignore
    */
@@ -233,11 +231,6 @@ export class Client implements AsyncDisposable {
    */
   submitPut(key: Uint8Array, value: Uint8Array | null, options: WriteOptions, done: Done<PutSuccess>): void {
     this.#requests.put(this.#requests.bodyOf(key, value, options), options, done);
-  }
-
-  /** @ignore */
-  get resent(): Resent {
-    return this.#calls.resent;
   }
 }
 

@@ -2,7 +2,6 @@
 
 import type { Environment } from "../../actors/runtime/environment.ts";
 import type { ClientErrorCode, ClientFailure } from "./errors.ts";
-import { Hedges } from "./hedges.ts";
 import { PROTOCOL_VERSION } from "../wire/messages/handshake.ts";
 import { Window } from "../wire/window.ts";
 
@@ -12,7 +11,6 @@ export const CLIENT_CORE = {
   isDefinite,
   isAnswer,
   window: (): Window => new Window(),
-  hedges: (): Hedges => new Hedges(),
   /** The newest protocol version that the client speaks. */
   version: PROTOCOL_VERSION,
 };
@@ -32,7 +30,7 @@ export interface ClientSettings {
   readonly core: ClientCore;
 }
 
-/** How long the client still waits after the deadline: a node that answers `timeout` does so at the deadline. */
+/** The client waits this much longer than the deadline, because a node reports `timeout` only at the deadline. */
 const GRACE_MS = 250;
 
 function isOverdue(deadline: number, isSent: boolean, now: number): boolean {
@@ -45,17 +43,17 @@ function isDefinite(
     readonly isWrite: boolean;
     /** Whether a node that has received the call may still execute it. */
     readonly isAwaited: boolean;
-    /** Whether a node that has received the call may have executed it. */
+    /** Whether a node may have executed the call already. */
     readonly inDoubt: boolean;
   },
 ): boolean {
   return !isWrite || !isAwaited && !inDoubt;
 }
 
-/** A node that fails like this may only be cut off from the others. So the client asks a second node. */
+/** After these failures the client asks a second node: perhaps only the first one cannot reach the replicas. */
 const DOUBTFUL: ReadonlySet<ClientErrorCode> = new Set(["quorum-unmet", "unavailable", "timeout", "corrupt"]);
 
-/** Whether the last of these failures is the answer to a call. Otherwise the client sends the call to another node. */
+/** Whether to return the last of these failures to the caller. Otherwise the client sends the call to another node. */
 function isAnswer(failures: readonly ClientFailure[]): boolean {
   const { code } = failures.at(-1)!;
   if (code === "stopping") return false; // other nodes may serve the call

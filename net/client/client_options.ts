@@ -11,7 +11,9 @@ export type Bytes = Uint8Array | string;
 export function toBytes(bytes: Bytes): Uint8Array {
   if (bytes instanceof Uint8Array) return bytes.slice();
   if (typeof bytes !== "string") throw new TypeError(`expected bytes or text, not ${typeof bytes}`);
-  if (!bytes.isWellFormed()) throw new TypeError("text with a lone surrogate has no UTF-8");
+  if (!bytes.isWellFormed()) {
+    throw new TypeError("the text contains a lone surrogate, so it cannot be encoded as UTF-8");
+  }
   return encodeUtf8(bytes);
 }
 
@@ -34,7 +36,7 @@ export interface ConnectOptions {
   readonly authority?: string;
   /** Time, random numbers and sockets. Default: the real ones. */
   readonly environment?: ClientEnvironment;
-  /** Only for tests: decision functions to replace, to plant bugs. */
+  /** Only for tests that plant bugs: functions that replace decision functions of the client. */
   readonly core?: Partial<ClientCore>;
 }
 
@@ -72,15 +74,16 @@ export interface SetOptions extends CallOptions {
 
 /** Options of `delete`. */
 export interface DeleteOptions extends Omit<SetOptions, "ttlMs" | "expiresAtMs" | "contentType"> {
-  /** The context of an earlier read or write: only the writes that it covers are deleted. Default: all are deleted. */
+  /** The context of an earlier read or write: deletes only the values of that call. Default: deletes all values. */
   readonly context?: Uint8Array | null;
 }
 
 /** Options of `put`. */
 export interface PutOptions extends SetOptions {
   /**
-   * The context of an earlier read or write. The value replaces the writes that it covers, and becomes a sibling of all
-   * others. Default: the value replaces nothing. `put` also accepts the result of a read instead of options.
+   * The context of an earlier read or write. The new value replaces the values that were read or written there, and
+   * becomes a sibling of all others. Default: the value replaces nothing. `put` also accepts the result of a read
+   * instead of options.
    */
   readonly context?: Uint8Array | null;
 }
@@ -103,13 +106,13 @@ export interface KeysOptions extends CallOptions {
 
 /** Options of `Items.range`. `timeoutMs` applies to each page of items, and not to the whole loop. */
 export interface RangeOptions extends CallOptions {
-  /** The first name. Default: begin with the first item. */
+  /** Begin with the item of this name, or with the next one. Default: begin with the first item. */
   readonly from?: Bytes;
-  /** Only items whose names are less than this one. Default: up to the last item. */
+  /** Stop before the item of this name. Default: continue to the last item. */
   readonly to?: Bytes;
   /** Only items whose names begin with these bytes. Default: all items. */
   readonly prefix?: Bytes;
-  /** The most items. Default: no limit. */
+  /** The largest number of items to return. Default: no limit. */
   readonly limit?: number;
 }
 

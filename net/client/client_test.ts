@@ -73,7 +73,7 @@ Deno.test("the caller may change the buffers of a key and a value as soon as put
   await client.close();
 });
 
-Deno.test("an empty value is written as a value, and an empty context counts as no context", async () => {
+Deno.test("an empty value is stored like any other value, and an empty context means the same as no context", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   const client = await clientOf(simulation, 1);
   await simulation.complete(client.put("k", "", { context: new Uint8Array(0) }));
@@ -102,7 +102,7 @@ Deno.test("the error of a failed call contains a code, the replica counts, and w
   assertMatch(error.message, /quorum-unmet: 1 of 2/);
 });
 
-Deno.test("connect fails with the code connect if no node answers or an address is not valid", async () => {
+Deno.test("connect fails with the code `connect` if no node answers or an address is not valid", async () => {
   const simulation = new Simulation({ seed: 1 });
   const environment = simulation.environment("c");
   const error = await failure(
@@ -128,7 +128,7 @@ Deno.test("connect accepts several addresses in one text, with commas, spaces an
   await simulation.complete(client.ping());
 });
 
-Deno.test("ping and admin fail at once if the first node is gone, but other calls use the next node", async () => {
+Deno.test("if the first address of a client does not answer, ping and admin calls fail at once, and others use the next node", async () => {
   const { simulation, nodes } = await cluster(2);
   share(nodes);
   const environment = simulation.environment("c");
@@ -209,7 +209,7 @@ function answersWritesAfter(node: TestNode, delayMs: number): void {
   };
 }
 
-Deno.test("a client that was suspended reads the answers that have arrived before it gives up a call", async () => {
+Deno.test("a call succeeds if its answer arrived while the client's process was suspended, even after the deadline", async () => {
   const { simulation, nodes } = await cluster(1);
   answersWritesAfter(nodes[0]!, 100);
   const client = await clientOf(simulation, 1);
@@ -243,7 +243,7 @@ Deno.test("if a node is stopping, its clients send their calls to another node",
   assertEquals(nodes[1]!.heard("coordinator.put").length, 3);
 });
 
-Deno.test("a request that cannot be repeated stays open while its node is stopping", async () => {
+Deno.test("a request that must not be sent twice still waits for its answer while its node is stopping", async () => {
   const { simulation, nodes } = await cluster(2);
   share(nodes);
   const client = await clientOf(simulation, 1, 2);
@@ -277,7 +277,7 @@ Deno.test("if all nodes are stopping, a read asks each of them once and then fai
   assertEquals(nodes.map((node) => node.seen.length), [1, 1, 1]);
 });
 
-Deno.test("timeouts: if a write was already sent, the error says that it may have happened", async () => {
+Deno.test("if a write times out after it was sent, the error says that the write may have happened", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   node!.answers = { get: () => null, put: () => null };
   const client = await clientOf(simulation, 1);
@@ -408,7 +408,7 @@ Deno.test("an admin request that changes the cluster is not sent again when its 
   assertEquals([error.code, error.definite], ["lost", false]);
 });
 
-Deno.test("over a faulty network every write ends, and every acknowledged write is stored", async () => {
+Deno.test("over a faulty network, no write waits forever, and every acknowledged write is stored", async () => {
   const simulation = new Simulation({ seed: 11 });
   const { nodes } = await cluster(3, simulation);
   const store = share(nodes);

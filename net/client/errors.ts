@@ -7,11 +7,11 @@ export type ClientErrorCode =
   | AskErrorCode
   /** No node could be reached in time, or all of them refused the client. */
   | "connect"
-  /** The connection broke, and the request must not be executed twice. */
+  /** The connection broke before the answer came, and the request must not be sent twice. */
   | "lost"
   /** The caller aborted the call. */
   | "aborted"
-  /** A value does not match its CRC-32C. */
+  /** A value does not match its checksum (CRC-32C). */
   | "corrupt"
   /** The client was closed. */
   | "closed";

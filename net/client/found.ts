@@ -55,6 +55,6 @@ export interface Written {
   readonly context: Uint8Array;
 }
 
-export function written(outcome: Outcome<Pick<PutSuccess, "ok" | "context">>): Written {
+export function written(outcome: Outcome<PutSuccess>): Written {
   return { context: resultOf(outcome).context };
 }

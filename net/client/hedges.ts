@@ -2,7 +2,7 @@
  * Decides when a slow read is also sent to a second node (Dean and Barroso, "The Tail at Scale", 2013).
  *
  * A read is slow if it takes longer than 99 of 100 calls of this client. So about one of 100 reads is sent twice, even
- * if all nodes become slow. A budget limits the harm that a wrong estimate can do.
+ * if all nodes become slow. A budget limits how many reads are sent twice.
  *
  * The time after which a read is slow is estimated with a single number (Ma, Muthukrishnan and Sandler, "Frugal
  * Streaming for Estimating Quantiles", 2013). Every call that takes longer than the estimate raises it, and every other
@@ -18,37 +18,19 @@ const BURST = 10;
 /** How much one slow call raises the estimate, as a share of the estimate. */
 const STEP = 0.1;
 
-/**
- * Measures how long calls take, and keeps the budget for reads that are sent to a second node.
- *
- * @example
- * ```ts
- * import { Hedges } from "./hedges.ts";
- * import { assert } from "@std/assert";
- *
- * const hedges = new Hedges();
- * for (let n = 0; n < 10_000; n++) hedges.observe(n % 100 < 99 ? 20 : 500); // one of a hundred is slow
- * assert(hedges.slowMs > 20 && hedges.slowMs < 500);
- * ```
- */
+/** Measures how long calls take, and keeps the budget for reads that are sent to a second node. */
 export class Hedges {
-  /** How many reads were sent to a second node. */
-  count = 0;
+  /** The usual duration of recent calls. */
+  usualMs = 1;
   #slowMs = 2 * LEAST_MS;
-  #usualMs = 1;
   #budget = BURST;
 
   /** Record how long a call took. If no answer came, this is the time until the client gave up. */
   observe(elapsedMs: number): void {
     this.#slowMs *= 1 + STEP * (elapsedMs > this.#slowMs ? 0.99 : -0.01);
-    // The average rises faster than it falls. So if all nodes become slow, the client soon sends fewer reads twice.
-    this.#usualMs += (elapsedMs - this.#usualMs) / (elapsedMs > this.#usualMs ? 4 : 8);
+    // The average rises faster than it falls. So if all nodes become slow, the client soon waits longer for answers.
+    this.usualMs += (elapsedMs - this.usualMs) / (elapsedMs > this.usualMs ? 4 : 8);
     this.#budget = Math.min(BURST, this.#budget + PERCENT / 100);
-  }
-
-  /** The usual duration of recent calls. */
-  get usualMs(): number {
-    return this.#usualMs;
   }
 
   /** A read that takes longer than this is slow. */
@@ -60,7 +42,6 @@ export class Hedges {
   take(): boolean {
     if (this.#budget < 1) return false;
     this.#budget--;
-    this.count++;
     return true;
   }
 }

@@ -28,8 +28,8 @@ export class Item extends GetResult {
 }
 
 /**
- * The items of one key: many values under one name, in the order of their names. `Client.items` returns them. Each item
- * is written alone, so a key can have any number of items. They are independent of the value of the key itself.
+ * The items of one key: named values, sorted by name. `Client.items` returns this object. Each item is written on its
+ * own, so a key can have any number of items. The key can also have a value, which does not depend on the items.
  *
  * @example
  * ```ts
@@ -64,7 +64,7 @@ export class Items {
     return new GetResult(resultOf(await this.#verbs.get(this.#storedOf(item), options)));
   }
 
-  /** Write an item, whatever values it has; see `Client.set`. */
+  /** Write an item; see `Client.set`. */
   async set(item: Bytes, value: Bytes, options: SetOptions = {}): Promise<Written> {
     checkOptions("set", options);
     const terms = { ...options, replace: true };

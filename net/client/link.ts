@@ -8,22 +8,22 @@ import type { Window } from "../wire/window.ts";
 
 /** While calls are under way, the client checks its calls and nodes this often. */
 export const BEAT_MS = 20;
-/** If a node owes answers and sends nothing for this many beats, the client closes the connection. */
+/** If a node owes answers and sends nothing during this many checks, the client closes the connection. */
 const GIVE_UP_BEATS = 3_000 / BEAT_MS;
 
 /** The client avoids a node after this many calls in a row that were late, or that only other nodes could serve. */
 const MOST_FAULTS = 3;
-/** How long a node with too many faults is avoided. Each further fault doubles the time, up to the limit. */
+/** How long a node with too many faults is avoided. Each further fault doubles the time, up to `REST_MAX_MS`. */
 const REST_MIN_MS = 1_000;
 const REST_MAX_MS = 30_000;
 /** If a node needs longer than this to refuse a call, it is avoided for ten times as long as the refusal took. */
 const LATE_MS = 500;
 
-/** How fit a node is to serve a call: the lower, the better. */
+/** How usable a node is, as a number. The client prefers nodes with a lower number. */
 export const FITNESS = {
   /** No problem with the node is known. */
   fit: 0,
-  /** The node is fit, but outside of the client's zone, and that zone has members. */
+  /** No problem is known, but the node is outside the client's zone, and that zone has members. */
   far: 1,
   /** The client avoids the node for a while, because of its faults. */
   resting: 2,
@@ -41,17 +41,17 @@ export class Link {
   isRetired = false;
   /** The client gives up this node as soon as it is connected to enough other nodes. */
   isTemporary = false;
-  /** For how many beats the node has owed answers and sent nothing. */
+  /** During how many checks in a row the node has owed answers and sent nothing. */
   #quietBeats = 0;
   #heardAt = 0;
   #faults = 0;
   #restsUntil = -Infinity;
 
   private constructor(
-    /** The address that was dialled. */
+    /** The address to which the client has connected. */
     readonly address: string,
     readonly channel: Channel,
-    /** The node's facts about itself, from the handshake. */
+    /** What the node told about itself in the handshake: its id, its address and more. */
     readonly node: Facts,
     /** The node's latest report about itself and its cluster. */
     public about: About,
@@ -77,27 +77,22 @@ export class Link {
     return this.about.clusterId ?? this.node.clusterId;
   }
 
-  /** Why the node cannot serve requests for keys; null when it can. */
-  get refusing(): string | null {
-    return this.about.refusing;
-  }
-
   /** Whether as many calls are under way as the node accepts at the same time. */
   get isFull(): boolean {
     return this.inFlight >= this.window.size;
   }
 
-  /** Returns how fit the node is. If it owes answers and sends nothing for `patienceBeats`, it is silent. */
+  /** Returns a number from {@link FITNESS}. A node that has sent nothing during `patienceBeats` checks is `silent`. */
   fitness(nowMs: number, patienceBeats: number): number {
-    if (this.refusing !== null) return FITNESS.refusing;
+    if (this.about.refusing !== null) return FITNESS.refusing;
     const isQuiet = this.#quietBeats >= patienceBeats && this.channel.aliveAt <= this.#heardAt;
     return isQuiet ? FITNESS.silent : nowMs < this.#restsUntil ? FITNESS.resting : FITNESS.fit;
   }
 
   /**
-   * Called every {@link BEAT_MS} while calls are under way. After `pingBeats` without a sign of the node, the client
-   * pings it. Beats are counted, not milliseconds: a suspension of this process counts as only one beat, so the client
-   * can still read the answers that came in the meantime.
+   * Called every {@link BEAT_MS} while calls are under way. If the node has sent nothing during `pingBeats` such
+   * checks, the client pings it. Checks are counted, not milliseconds: a suspension of this process counts as only one
+   * check, so the client can still read the answers that came in the meantime.
    */
   beat(pingBeats: number): void {
     const { aliveAt } = this.channel;

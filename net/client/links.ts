@@ -12,6 +12,7 @@ import { parseAddress } from "../wire/address.ts";
 import { Channel, reasonOf } from "../wire/channel.ts";
 import type { Calls } from "./calls.ts";
 import type { ClientSettings } from "./client_core.ts";
+import { type ClientFailure, definitely } from "./errors.ts";
 import { BEAT_MS, FITNESS, Link } from "./link.ts";
 import type { Frame } from "../wire/frame.ts";
 import { ABOUT, type Place } from "../wire/messages/handshake.ts";
@@ -35,36 +36,40 @@ export class Links {
   #near: ReadonlySet<string> = new Set();
   /** Maps each address that is being tried to its connection; null until the connection is open. */
   readonly #trying = new Map<string, Channel | null>();
-  /** Other addresses of nodes that are already connected. */
+  /** Addresses that are not tried, because the client is connected to their nodes at other addresses. */
   readonly #aliases = new Set<string>();
   /** The client uses only nodes of this cluster. Null until a connected node can serve requests. */
   #clusterId: string | null = null;
-  #isSearching = false;
+  /** Whether the client is looking for more nodes. */
+  isSearching = false;
   #searchedAt = -Infinity;
   #fruitless = 0;
-  /** A random factor for the pause, so that clients that lost the same node do not all search at once. */
+  /** A random factor for the pause between searches, so that not all clients search at the same moment. */
   #haste = 1;
-  #isClosed = false;
+  /** Why the last search found no node; null if it found one. */
+  #whyNone: string | null = null;
+  isClosed = false;
 
   constructor(readonly given: readonly string[], readonly settings: ClientSettings, readonly calls: Calls) {}
 
-  /** The given addresses, for error messages. */
-  get names(): string {
-    return this.given.join(", ");
+  /** Why the client is connected to no node. */
+  get whyNone(): string {
+    return this.#whyNone ?? `${this.given.join(", ")} cannot be reached`;
   }
 
-  get isSearching(): boolean {
-    return this.#isSearching;
-  }
-
-  /** Connect to a node. Rejects with an `AggregateError` if none can be reached. */
-  async connect(): Promise<void> {
-    const attempts = await this.#tryAll(this.given, () => this.open.every((link) => link.refusing !== null));
-    if (this.open.length === 0) await Promise.any(attempts);
+  /** Connect to a node. Resolves to null, or to the failure if no node can be reached. */
+  async connect(): Promise<ClientFailure | null> {
+    const isUnserved = () => this.open.every(({ about }) => about.refusing !== null);
+    const attempts = await this.#tryAll(this.given, isUnserved);
+    if (this.open.length === 0) {
+      const reasons = await Promise.any(attempts).then(() => null, reasonsOf);
+      if (reasons !== null) return definitely("connect", reasons);
+    }
     // Look for a node in the client's zone now, so that even the first call goes to a node there.
     const isAway = () => this.open.every(({ node }) => this.isFar(node.address));
-    if (!isAway()) return;
-    await this.#tryAll(this.#candidates().slice(0, MOST_LINKS), (one) => this.#near.has(one) && isAway());
+    const isWanted = (address: string) => this.#near.has(address) && isAway();
+    if (isAway()) await this.#tryAll(this.#candidates().slice(0, MOST_LINKS), isWanted);
+    return null;
   }
 
   /** Whether a node is outside the client's zone, although that zone has members. */
@@ -72,20 +77,20 @@ export class Links {
     return this.#near.size > 0 && !this.#near.has(address);
   }
 
-  /** Search for more nodes, unless there are enough, or the last search has just ended. `isNeeded`: a call waits. */
+  /** Search for more nodes if too few are connected, except right after a search. `isNeeded`: calls wait for a node. */
   search(isNeeded: boolean): void {
-    if (this.#isSearching || this.#isClosed || !this.#isShort("all") && !this.#isShort("near")) return;
+    if (this.isSearching || this.isClosed || !this.#isShort("all") && !this.#isShort("near")) return;
     const pauseMs = Math.min(isNeeded ? NEEDED_MAX_MS : SPARE_MAX_MS, BEAT_MS * 2 ** this.#fruitless) *
       this.#haste;
     if (this.settings.environment.clock.now() < this.#searchedAt + pauseMs) return;
-    this.#isSearching = true;
+    this.isSearching = true;
     const before = this.open.length;
     const isWanted = (address: string) =>
       this.#isShort("all") || this.#near.has(address) && this.#isShort("near");
     void this.#tryAll(this.#candidates(), isWanted).then((attempts) => {
       // An attempt to reach a slow node may still run. The search has failed only if all attempts fail.
       if (attempts.length > 0) void Promise.any(attempts).catch((error) => this.#onNoneFound(error));
-      this.#isSearching = false;
+      this.isSearching = false;
       this.#fruitless = this.open.length > before ? 0 : Math.min(16, this.#fruitless + 1);
       this.#searchedAt = this.settings.environment.clock.now();
       this.#haste = 0.5 + this.settings.environment.random.next() / 2;
@@ -94,7 +99,9 @@ export class Links {
   }
 
   #onNoneFound(error: unknown): void {
-    if (this.open.length === 0) this.calls.onNoneFound(reasonsOf(error));
+    if (this.open.length > 0) return;
+    this.#whyNone = reasonsOf(error);
+    this.calls.onNoneFound(this.#whyNone);
   }
 
   retire(link: Link): void {
@@ -110,12 +117,12 @@ export class Links {
   }
 
   close(): void {
-    this.#isClosed = true;
+    this.isClosed = true;
     for (const channel of this.#trying.values()) channel?.close(CLOSED);
     for (const { channel } of this.open) channel.close(CLOSED);
   }
 
-  /** Whether the client needs more connections to working nodes: to `all` members, or to those in its zone. */
+  /** Whether the client needs more connections to working nodes: to any members, or to members in its zone (`near`). */
   #isShort(of: "all" | "near"): boolean {
     const fit = this.open.filter((link) =>
       !link.isRetired && !link.isTemporary && this.calls.fitnessOf(link) < FITNESS.silent &&
@@ -124,14 +131,14 @@ export class Links {
     return fit.length < Math.min(MOST_LINKS, of === "all" ? this.#known.length : this.#near.size);
   }
 
-  /** The members or, while the client does not know them, the given addresses. */
+  /** The addresses of the members or, while they are unknown, the addresses with which the client was created. */
   get #known(): readonly string[] {
     return this.#members.length > 0 ? this.#members : this.given;
   }
 
   /**
    * Returns the addresses to try: first the members in the client's zone, then the others, each group in random order.
-   * The given addresses follow, because they may be other addresses of the members.
+   * Last come the addresses with which the client was created: perhaps a member can be reached only at one of them.
    */
   #candidates(): string[] {
     const known = [...this.#known];
@@ -151,7 +158,7 @@ export class Links {
   async #tryAll(addresses: readonly string[], isWanted: (one: string) => boolean): Promise<Promise<void>[]> {
     const attempts: Promise<void>[] = [];
     for (const address of addresses) {
-      if (this.#isClosed || !isWanted(address)) continue;
+      if (this.isClosed || !isWanted(address)) continue;
       const attempt = this.#try(address);
       attempts.push(attempt);
       await new Promise<void>((resolve) => {
@@ -173,7 +180,7 @@ export class Links {
     try {
       const channel = new Channel(await network.connect(endpoint, LIMITS.dialMs), clock);
       this.#trying.set(address, channel);
-      if (this.#isClosed) channel.close(CLOSED);
+      if (this.isClosed) channel.close(CLOSED);
       this.#adopt(await Link.over(channel, address, this.settings.core));
     } catch (error) {
       const reason = reasonOf(error);
@@ -188,7 +195,7 @@ export class Links {
     const { random } = this.settings.environment;
     const isKnown = this.open.some((other) => other.node.nodeId === node.nodeId);
     if (isKnown) this.#aliases.add(address);
-    const problem = this.#isClosed ? CLOSED : isKnown ? `${address} is connected already` : this.#learn(link);
+    const problem = this.isClosed ? CLOSED : isKnown ? `${address} is connected already` : this.#learn(link);
     if (problem !== null) {
       channel.close(problem);
       throw new NetworkError("failed", problem);
@@ -199,6 +206,7 @@ export class Links {
     const isChosen = this.open.length > 0 || random.next() * equals < MOST_LINKS;
     link.isTemporary = !isChosen;
     this.open.push(link);
+    this.#whyNone = null;
     void channel.run((frame) => this.#onFrame(link, frame)).then(() => this.#onClosed(link));
     const used = this.open.filter(({ isRetired }) => !isRetired);
     if (used.length > MOST_LINKS) {
@@ -207,12 +215,12 @@ export class Links {
     this.calls.onChange();
   }
 
-  /** If there are too many connections, the client gives up the one with the highest number. */
+  /** Returns how dispensable a connection is. If there are too many, the one with the highest number is closed. */
   #worthOf(link: Link): number {
     return this.calls.fitnessOf(link) + (link.isTemporary ? 0.5 : 0);
   }
 
-  /** Learn from a node's report about its cluster. Returns why the client cannot use the node; null if it can. */
+  /** Store what a node reports about its cluster. Returns why the client cannot use the node; null if it can. */
   #learn({ address, about, clusterId }: Link): string | null {
     if (about.refusing === null) {
       if (this.#clusterId !== null && clusterId !== this.#clusterId) {
@@ -230,7 +238,7 @@ export class Links {
       this.#members = members.map(({ address }) => address);
       if (this.#members.length > MOST_LINKS && this.#members.join() !== before) this.calls.onMembers();
     }
-    // A node with an older protocol version reports no zones. Then keep those that other nodes have reported.
+    // A node with an older protocol version reports no zones. Then keep the zones that other nodes have reported.
     const { zone: own } = this.settings;
     if (own === undefined || members.every(({ zone }) => zone === "")) return;
     const near = members.filter(({ zone }) => zone === own).map(({ address }) => address);
@@ -259,7 +267,7 @@ export class Links {
 const CLOSED = "the client is closed";
 
 /** Returns why each attempt to connect failed, for people. If `error` is a bug, throws it again. */
-export function reasonsOf(error: unknown): string {
+function reasonsOf(error: unknown): string {
   if (!(error instanceof AggregateError)) throw error;
   return error.errors.map(reasonOf).join("; ");
 }

@@ -1,6 +1,7 @@
 /** Tests of how a client chooses nodes, and of what it does when a node fails, hangs or refuses. */
 
-import type { GetOutcome, PutOutcome, PutRequest } from "../../actors/coordinator/protocol.ts";
+import type { GetOutcome, GetRequest, PutOutcome, PutRequest } from "../../actors/coordinator/protocol.ts";
+import { toHex } from "../../actors/runtime/bytes.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../actors/runtime/testing/assert.ts";
 import { Simulation } from "../../actors/simulated/simulation.ts";
 import type { Client } from "./client.ts";
@@ -81,13 +82,23 @@ Deno.test("a slow read is also sent to a second node, and the number of such rea
   const { simulation, nodes } = await cluster(3);
   const client = await settled(simulation, 1, 2, 3);
   nodes[1]!.answers.get = () => null; // the node still answers pings
-  const reading = await slowest(simulation, 10, () => client.get("k"));
+  /** How many reads two nodes have received. Each read has a key of its own. */
+  const hedged = () => {
+    const keys = nodes.flatMap((node) => node.heard("coordinator.get") as GetRequest[]).map(({ key }) =>
+      toHex(key)
+    );
+    return keys.length - new Set(keys).size;
+  };
+  let read = 0;
+  const reading = await slowest(simulation, 10, () => client.get(`k${++read}`));
   assert(reading < 60, `${reading} ms`);
-  const { hedged, moved } = client.resent;
-  assertEquals([hedged > 1, moved], [true, 0]);
-  const late = Array.from({ length: 300 }, () => client.get("k", { timeoutMs: 1_000 }).catch(() => {}));
+  assert(hedged() > 1);
+  const late = Array.from(
+    { length: 300 },
+    () => client.get(`k${++read}`, { timeoutMs: 1_000 }).catch(() => {}),
+  );
   await simulation.complete(Promise.all(late));
-  assert(client.resent.hedged < 30, `${client.resent.hedged} of 300`);
+  assert(hedged() < 30, `${hedged()} of 300`);
 });
 
 for (const code of ["quorum-unmet", "unavailable"] as const) {

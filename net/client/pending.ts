@@ -3,7 +3,7 @@ import type { AskKind } from "../../actors/runtime/protocol.ts";
 import type { Channel } from "../wire/channel.ts";
 import type { Frame } from "../wire/frame.ts";
 import { ADMIN_REQUESTS } from "../wire/messages/admin.ts";
-import { ADMIN, ADMIN_REPLY } from "../wire/messages/control.ts";
+import { ADMIN, ADMIN_REPLY, type AdminReply } from "../wire/messages/control.ts";
 import { type Header, readMessage } from "../wire/messages/message.ts";
 import type { ClientFailure } from "./errors.ts";
 import type { Link } from "./link.ts";
@@ -12,8 +12,8 @@ import type { Link } from "./link.ts";
  * The kind decides whether a second node may get the call if the first one is slow or fails:
  *
  * - `read`: another node may get the call, too.
- * - `write`: the same. The request id tells the other node whether the write was done already.
- * - `set`: the same for a write that replaces all versions of the key, even if the client has not read them.
+ * - `write`: another node may get the call, too. Its request id shows whether the write was done already.
+ * - `set`: like `write`, but the write replaces all versions of the key, even if the client has not read them.
  * - `once`: a change that no second node may get.
  */
 type CallKind = "read" | "write" | "set" | "once";
@@ -25,7 +25,7 @@ export interface Call<T extends { readonly ok: true }> {
   /** The client prefers nodes that own this key. Null if the request is not for a key. */
   readonly key: Uint8Array | null;
   readonly kind: CallKind;
-  /** Returns false if it is too large, or the channel is closed. `again`: another node may have executed it. */
+  /** Send the call. Returns false if it is too large or the channel is closed. `again`: a node may have executed it. */
   send(channel: Channel, header: Header, again: boolean): boolean;
   read(frame: Frame): T | ClientFailure;
   done(outcome: T | ClientFailure): void;
@@ -45,9 +45,9 @@ export class Pending {
   /** The nodes that may still answer. */
   readonly awaited: Link[] = [];
   refusals: readonly Refusal[] = [];
-  /** Whether a node may have executed the call, whatever other nodes answer. */
+  /** Whether a node may have executed the call, although no node has confirmed that. */
   inDoubt = false;
-  /** Whether a connection broke while its node owed an answer. */
+  /** Whether a connection broke before its node answered this call. */
   isLoose = false;
   /** The failure that is held back until the deadline; see `#fail` in `calls.ts`. */
   failure: ClientFailure | null = null;
@@ -58,7 +58,7 @@ export class Pending {
     readonly call: Call<{ readonly ok: true }>,
   ) {}
 
-  /** Whether the node has received this call, and has answered or may still answer. */
+  /** Whether this node has answered the call with a failure, or still owes the answer. */
   wasSentTo(link: Link): boolean {
     return this.awaited.includes(link) || this.refusals.some((refusal) => refusal.link === link);
   }
@@ -73,15 +73,13 @@ export class Pending {
   }
 }
 
-export interface Answered {
-  readonly ok: true;
-  readonly reply: unknown;
-}
+/** The reply of the actor `operator` to a request that has succeeded. */
+export type Answered = Extract<AdminReply, { readonly ok: true }>;
 
-/** A request to the operator that fails with one of these codes has certainly changed nothing. */
+/** If a request to the actor `operator` fails with one of these codes, it has certainly changed nothing. */
 const NOT_DONE: readonly ClientFailure["code"][] = ["bad-request", "forbidden", "dead", "overloaded"];
 
-/** Make a request to the operator. The caller adds the deadline. */
+/** Make a request to the actor `operator` of a node. The caller adds the deadline. */
 export function adminCall(
   kind: AskKind<OperatorProtocol>,
   body: unknown,

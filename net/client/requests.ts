@@ -79,7 +79,7 @@ export class Requests {
     };
   }
 
-  /** If another node may have done the write already, the message has the flag `again`. */
+  /** Send a write. If another node may have done it already, the message has the flag `again`. */
   put(body: PutBody | ClientFailure, options: CallOptions, done: Done<PutSuccess>): void {
     if ("code" in body) return done(body);
     return this.#submit(this.calls, options, {
@@ -116,7 +116,7 @@ export class Requests {
     });
   }
 
-  /** Ask for the next keys of a listing, or the next items of a key, if possible at an owner of `key`. */
+  /** Read a page of the cluster's keys, or of one key's items (named values). Prefers a node that owns `key`. */
   list<T extends Listed | ListedItems>(
     kind: "keys" | "items",
     request: ListRequest | ItemsRequest,

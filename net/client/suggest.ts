@@ -5,18 +5,7 @@
  * neighbours count one each.
  */
 
-/**
- * Returns the smallest number of edits that turn `a` into `b`.
- *
- * @example
- * ```ts
- * import { editDistance } from "./suggest.ts";
- * import { assertEquals } from "@std/assert";
- *
- * assertEquals(editDistance("stauts", "status"), 1);
- * assertEquals(editDistance("", "put"), 3);
- * ```
- */
+/** Returns the smallest number of edits that turn `a` into `b`. */
 export function editDistance(a: string, b: string): number {
   let before: number[] = [];
   let last = Array.from({ length: b.length + 1 }, (_, column) => column);
@@ -47,7 +36,7 @@ export function nearest(word: string, known: readonly string[]): string | undefi
   let best: string | undefined;
   let bestDistance = Math.max(1, Math.floor(wanted.length / 3)) + 1;
   for (const name of known) {
-    // The distance is at least the difference of the lengths, so a long word from outside costs nothing.
+    // The distance is at least the difference of the lengths, so a word of a very different length is skipped.
     if (Math.abs(name.length - wanted.length) >= bestDistance) continue;
     const distance = editDistance(wanted, name.toLowerCase());
     if (distance < bestDistance) [best, bestDistance] = [name, distance];

@@ -7,35 +7,14 @@
 /** Whether a call changes its key. */
 export type TurnKind = "read" | "write";
 
-interface Waiting {
-  readonly kind: TurnKind;
-  readonly begin: () => void;
-}
-
-/** The running calls on one key, and those that wait. */
+/** The calls on one key that are running or waiting. */
 interface Line {
   readers: number;
   isWriting: boolean;
-  readonly waiting: Set<Waiting>;
+  readonly waiting: Set<{ readonly kind: TurnKind; readonly begin: () => void }>;
 }
 
-/**
- * Decides when a call on a key may begin.
- *
- * @example
- * ```ts
- * import { Turns } from "./turns.ts";
- * import { assertEquals } from "@std/assert";
- *
- * const turns = new Turns();
- * const begun: string[] = [];
- * assertEquals(turns.ask("k", "write", () => {}), null); // it may begin
- * turns.ask("k", "read", () => begun.push("read"));
- * assertEquals(begun, []);
- * turns.end("k", "write");
- * assertEquals(begun, ["read"]);
- * ```
- */
+/** Decides when a call on a key may begin. */
 export class Turns {
   readonly #lines = new Map<string, Line>();
 

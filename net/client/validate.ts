@@ -1,4 +1,4 @@
-/** Validates arguments, in the client and again in the node. Returns null, or the failure. Pure. */
+/** Validates arguments of requests, in the client and again in the node. Each function returns null, or the failure. */
 
 import type { Failure } from "../../actors/coordinator/protocol.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
@@ -6,7 +6,7 @@ import { isContentType } from "../../actors/objects/object.ts";
 import { readStoredKey } from "../../actors/objects/stored_key.ts";
 import { definitely } from "./errors.ts";
 
-/** The key is a stored key (`actors/objects/stored_key.ts`). */
+/** `stored` is a key as the cluster stores it; see `actors/objects/stored_key.ts`. */
 export function validateKey(stored: Uint8Array): Failure | null {
   const read = readStoredKey(stored);
   if (read === null) return definitely("bad-request", "the key of an item is not valid");

@@ -1,6 +1,6 @@
 /**
- * The calls of a client. Calls on the same key take turns. If a call fails for a reason that may pass, it is tried
- * again until its deadline. A failed call resolves to its failure, and throws no error.
+ * The calls of a client. Calls on the same key take turns. If a call fails with a temporary error, it is repeated until
+ * its deadline. A failed call resolves to its failure, and throws no error.
  */
 
 import type { GetSuccess, PutSuccess } from "../../actors/coordinator/protocol.ts";
@@ -32,17 +32,14 @@ import { type TurnKind, Turns } from "./turns.ts";
 /** Makes one value of all values of a key; see `Client.update`. */
 export type Merge = (values: readonly Uint8Array[], found: GetResult) => Bytes | null | undefined;
 
-/** A request for a page of a listing, without the limits that the client sets. */
+/** A request for one page of a listing, without the fields that `#list` adds. */
 type Page<T> = Omit<T, "most" | "timeoutMs">;
 
-/** The result of an update: the context of the write, or that of the read if nothing was written. */
-type Seen = Pick<PutSuccess, "ok" | "context">;
-
-/** After these failures the same request may succeed. A node that was suspended may report `timeout` too early. */
+/** Requests are repeated after these errors. `timeout` is one, because a node that was suspended sends it too early. */
 const PASSING: ReadonlySet<ClientErrorCode> = new Set(["overloaded", "ring-changing", "timeout"]);
 /** After `too-many-siblings`, an update reads the key again and replaces all siblings. */
 const PASSING_FOR_UPDATE: ReadonlySet<ClientErrorCode> = new Set([...PASSING, "too-many-siblings"]);
-/** A long listing must not end because a node restarts. */
+/** A listing is also repeated after `quorum-unmet` and `unavailable`, so that it continues when a node restarts. */
 const PASSING_FOR_LIST: ReadonlySet<ClientErrorCode> = new Set([...PASSING, "quorum-unmet", "unavailable"]);
 const RETRY_MIN_MS = 10;
 const RETRY_MAX_MS = 500;
@@ -63,11 +60,11 @@ export class Verbs {
     return this.#inTurn(key, "write", options, PASSING, writer);
   }
 
-  /** Read a key, merge, and write the result with the context of the read. */
-  update(key: Uint8Array, merge: Merge, options: UpdateOptions): Promise<Outcome<Seen>> {
+  /** Read a key, merge its values, and write the result. If nothing is written, returns the context of the read. */
+  update(key: Uint8Array, merge: Merge, options: UpdateOptions): Promise<Outcome<PutSuccess>> {
     const { ttlMs, r, ...shared } = options;
-    return this.#inTurn<Seen>(key, "write", options, PASSING_FOR_UPDATE, (deadline) => {
-      /** Writes the merged value. Null if the key has to be read and merged first. */
+    return this.#inTurn<PutSuccess>(key, "write", options, PASSING_FOR_UPDATE, (deadline) => {
+      /** Writes the merged value. Null if the client must read the key and merge its values first. */
       let write: (() => Promise<Outcome<PutSuccess>>) | null = null;
       return async () => {
         if (write === null) {
@@ -77,12 +74,7 @@ export class Verbs {
           const merged = merge(found.values, found);
           refusePromise(merged);
           if (merged === undefined) return read;
-          const terms = {
-            ...shared,
-            ...lifetimeOf(found, ttlMs),
-            ...typeOf(found),
-            context: read.context,
-          };
+          const terms = { ...shared, ...lifetimeOf(found, ttlMs), ...typeOf(found), context: read.context };
           write = this.#writer(key, merged === null ? null : toBytes(merged), terms, deadline);
         }
         const outcome = await write();
@@ -92,7 +84,7 @@ export class Verbs {
     });
   }
 
-  /** The call is tried again only if the failed attempt has certainly changed nothing. */
+  /** Add a number to a key. The call is repeated only if the failed attempt has certainly changed nothing. */
   increment(key: Uint8Array, amount: Uint8Array, options: CallOptions): Promise<Outcome<GetSuccess>> {
     const body = this.requests.bodyOf(key, amount, {});
     const passing = new Set(PASSING);
@@ -146,7 +138,7 @@ export class Verbs {
     return new Promise((done) => this.requests.get(key, this.#until(deadline, options), done));
   }
 
-  /** The returned function uses the same request id each time, so the write happens at most once. */
+  /** Returns a function that sends a write. It always uses the same request id, so the write happens at most once. */
   #writer(
     key: Uint8Array,
     value: Uint8Array | null,
@@ -210,8 +202,8 @@ export class Verbs {
   }
 
   /**
-   * Call `start`, and wait. Resolves to `done` when `start` returns null or calls its argument, to `late` at the time
-   * `until`, and to `aborted` when the caller aborts.
+   * Call `start` with a function, and wait. Resolves to `done` when that function is called or if `start` returns null,
+   * to `late` at the time `until`, and to `aborted` when the caller aborts.
    */
   #wait(
     until: number,

@@ -60,7 +60,7 @@ Deno.test("set and delete replace all values, and put replaces only those that i
   ]);
 });
 
-Deno.test("get: text() returns the youngest value, texts() all, and expiresMs when each one expires", async () => {
+Deno.test("get: text() returns the newest value, texts() returns all values, and expiresMs says when each value expires", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   const client = await clientOf(simulation, 1);
   const get = () => simulation.complete(client.get("k"));
@@ -91,7 +91,7 @@ Deno.test("calls on one key run one after the other, and calls on different keys
   assertEquals(writes(node!).map(({ value }) => new TextDecoder().decode(value!)), ["1", "3", "2"]);
 });
 
-Deno.test("a call that waits for an earlier one on its key still ends at its deadline or signal", async () => {
+Deno.test("a call that waits for an earlier call on the same key still ends at its deadline or when it is aborted", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   node!.answers.put = () => null;
   const client = await clientOf(simulation, 1);
@@ -119,7 +119,7 @@ Deno.test("a write that fails for a temporary reason is retried with the same re
   assertEquals(new Set(sent.map(({ requestId }) => requestId)).size, 1);
 });
 
-Deno.test("update: it reads and merges again after a write that certainly did not happen", async () => {
+Deno.test("update: if its write certainly did not happen, it reads the key and merges again", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   let reads = 0;
   node!.answers.get = () => found({ text: `${++reads}` });
@@ -147,7 +147,7 @@ Deno.test("update: after a write that may have happened, merge is not called aga
   assertEquals([first!.requestId, second!.again], [second!.requestId, true]);
 });
 
-Deno.test("update: the new value expires when the last of the old ones would, unless a ttl is given", async () => {
+Deno.test("update: the new value expires when the last of the replaced values would have expired, unless a ttl is given", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   node!.answers.put = () => DONE;
   const client = await clientOf(simulation, 1);
@@ -167,7 +167,7 @@ Deno.test("update: the new value expires when the last of the old ones would, un
   }
 });
 
-Deno.test("update: the new value has the content type of the old ones, if they all have the same", async () => {
+Deno.test("update: the new value keeps the content type of the replaced values if they all have the same one", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   node!.answers.put = () => DONE;
   const client = await clientOf(simulation, 1);
@@ -262,7 +262,7 @@ Deno.test("an unknown option is refused, and the error suggests the option that 
   assertEquals(node!.seen, []);
 });
 
-Deno.test("put and delete accept the result of a read as their options, and set refuses it", async () => {
+Deno.test("the result of a read can be passed as the options of `put` and `delete`, and is refused by `set`", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   node!.answers.get = () => found({ text: "old" });
   const client = await clientOf(simulation, 1);

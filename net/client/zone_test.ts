@@ -71,7 +71,7 @@ Deno.test("a client sends all calls to members in its zone, whichever address it
   }
 });
 
-Deno.test("a client uses other zones while no member in its own zone answers, and then returns", async () => {
+Deno.test("a client uses other zones while no member in its own zone answers, and then returns to its own zone", async () => {
   const zones = await Zones.start(9);
   const client = await zones.connect(1, { zone: "west" });
   await zones.asked(client);
@@ -117,14 +117,14 @@ Deno.test("a client whose zone has no members uses three nodes, like a client wi
 });
 
 for (const [node, client] of [[OLD, PROTOCOL_VERSION], [PROTOCOL_VERSION, OLD], [OLD, OLD]] as const) {
-  Deno.test(`a client with protocol 3.${client.minor} can use nodes with protocol 3.${node.minor}, but ignores zones`, async () => {
+  Deno.test(`if a client speaks protocol 3.${client.minor} and the nodes 3.${node.minor}, calls work, but zones are ignored`, async () => {
     const zones = await Zones.start(9, () => node);
     const asked = await zones.asked(await zones.connect(2, { zone: "west", core: { version: client } }));
     assert(asked["north"]! > 0, JSON.stringify(asked));
   });
 }
 
-Deno.test("a client learns from newer members in which zones the older members are", async () => {
+Deno.test("a client learns from members with a newer protocol version in which zones the older members are", async () => {
   const zones = await Zones.start(9, (node) => zoneOf(node) === "west" ? OLD : PROTOCOL_VERSION);
   const client = await zones.connect(2, { zone: "west" });
   await zones.asked(client);

@@ -10,7 +10,6 @@ import { LIMITS } from "../../actors/runtime/limits.ts";
 import type { Environment } from "../../actors/runtime/environment.ts";
 import { sleep } from "../../actors/runtime/periodic.ts";
 import { realEnvironment, removeDirectory, temporaryDirectory } from "../../actors/runtime/real/mod.ts";
-import type { Fault } from "../../actors/simulated/faults.ts";
 import { type LogLine, Simulation } from "../../actors/simulated/simulation.ts";
 import { drawFaults } from "../../actors/simulated/timetable.ts";
 import { Client } from "../client/client.ts";
@@ -22,7 +21,7 @@ import { Machine, SIMULATED_PATH } from "./machine.ts";
 import { Nemesis, type Trouble } from "./nemesis.ts";
 import { settingsOf } from "../node_options.ts";
 import { storeDirectory } from "../../storage/engines.ts";
-import { restartPoisoned, untilServing } from "./recovery.ts";
+import { Recovery } from "./recovery.ts";
 
 export type { ClusterOptions };
 
@@ -31,15 +30,15 @@ const SIMULATED_RESERVE_BYTES = 16 * 1024;
 
 /** How long a task of {@link Cluster.run} may take by default, in simulated time. */
 const RUN_LIMIT_MS = 3_600_000;
-/** Sleeps of at least this length do not count towards {@link RUN_LIMIT_MS}: endless loops have shorter ones. */
+/** Longer sleeps do not count towards {@link RUN_LIMIT_MS}. Shorter ones do, so that an endless loop fails. */
 const LONG_SLEEP_MS = 60_000;
-/** If no event that could continue the task was scheduled for this long, the task waits in vain. */
+/** {@link Cluster.run} rejects if, for this long, nothing was scheduled that could let its task continue. */
 const IN_VAIN_MS = 600_000;
-/** How often {@link Cluster.run} checks its task. */
+/** How often {@link Cluster.run} checks whether its task waits in vain or takes too long. */
 const LOOK_MS = 10_000;
-/** The simulated machines whose clocks {@link Cluster.sleep} and the nemesis use. */
+/** Names of simulated machines without a node. {@link Cluster.sleep} and the nemesis use their clocks. */
 const SLEEPER = "sleeper", NEMESIS = "nemesis";
-/** With 256 partitions, comparing replicas would take half of the time of a simulation. */
+/** With the default, 256 partitions, comparing the replicas would take half of the time of a simulation. */
 const SIMULATED_PARTITIONS = 64;
 
 /** How many of the last faults an error message lists. */
@@ -68,7 +67,7 @@ export class Cluster implements AsyncDisposable {
   readonly #directory: string | null;
   readonly #store: string;
   readonly #machines: Machine[] = [];
-  /** After nodes have moved, they may not find each other. Then they start with the others as seeds. */
+  /** Whether nodes start with all addresses as seeds. Nodes with new addresses may not find each other otherwise. */
   #isSeeded = false;
   readonly #nemesis: Nemesis | null;
   #isTroubled = false;
@@ -120,7 +119,18 @@ export class Cluster implements AsyncDisposable {
       await client.close();
       if (!joined.ok) throw new Error(`node ${index} could not join: ${joined.message}`);
     }
-    await this.#agree(count);
+    const { clock } = this.#environment(0, {});
+    const clients = await Promise.all(
+      Array.from({ length: count }, (_, index) => this.connect({ to: [index] })),
+    );
+    for (;;) {
+      const states = await Promise.all(clients.map((client) => client.admin("status", {})));
+      const isReady = ({ members, alive, connections, clockAheadMs }: NodeStatus) =>
+        members === count && alive === count && connections.peers === count - 1 && clockAheadMs !== null;
+      if (states.every(isReady)) break;
+      await sleep(clock, 20);
+    }
+    await Promise.all(clients.map((client) => client.close()));
   }
 
   /** The faults so far, in a simulated cluster: when each one happened, to which nodes, and what it was. */
@@ -235,7 +245,7 @@ export class Cluster implements AsyncDisposable {
    * Run a task with the cluster and return its result. In a simulation, time passes only during this call, and faults
    * happen only until {@link Cluster.heal}. The task may wait only for things that happen in the simulation. It may
    * take at most `limitMs` (default: an hour), not counting sleeps of a minute or longer. If it fails, the message of
-   * the error also has the seed and the faults before.
+   * the error also names the seed and the latest faults.
    */
   async run<T>(task: () => Promise<T>, { limitMs = RUN_LIMIT_MS }: { limitMs?: number } = {}): Promise<T> {
     if (this.simulation === null) return await task();
@@ -294,7 +304,7 @@ export class Cluster implements AsyncDisposable {
     return likeness(error, lines.join("\n"));
   }
 
-  /** In a simulation, this works only within {@link Cluster.run}, and the time is simulated. */
+  /** Wait. In a simulation, this works only within {@link Cluster.run}, and takes simulated time. */
   async sleep(ms: number): Promise<void> {
     this.#mustRun("sleep");
     const { clock } = this.simulation?.environment(SLEEPER) ?? this.#environment(0, {});
@@ -302,7 +312,7 @@ export class Cluster implements AsyncDisposable {
     await sleep(clock, ms);
   }
 
-  /** While no task runs, simulated time stands still, and the call would never end. */
+  /** Throw if no task runs in the simulation: its time stands still then, and the call would never end. */
   #mustRun(call: string): void {
     if (this.simulation === null || this.#isRunning) return;
     throw new Error(`${call}: in a simulation, time passes only while run() is running`);
@@ -318,44 +328,27 @@ export class Cluster implements AsyncDisposable {
       if (isUp === false) throw new Error(`not all nodes start: ${this.troubles.at(-1)?.what}`);
     };
     this.#isSeeded = this.#machines.some(({ moves }) => moves > 0);
-    const restart = async (index: number) => mustStart(await this.#nemesis?.restart(index, HEAL_LIMIT_MS));
-    mustStart(await this.#nemesis?.heal(HEAL_LIMIT_MS, () => restartPoisoned(this, this.#machines, restart)));
-    // Connections may have lost data. A node notices this only when a ping is not answered for this long.
+    const recovery = new Recovery(
+      this,
+      this.#machines,
+      async (index) => mustStart(await this.#nemesis?.restart(index, HEAL_LIMIT_MS)),
+    );
+    mustStart(await this.#nemesis?.heal(HEAL_LIMIT_MS, async () => void await recovery.restartPoisoned()));
+    // A connection that a fault has broken counts as open until the other node has been silent for this long.
     if (this.simulation !== null) await this.sleep(LIMITS.peerMuteMs);
-    await untilServing(this, this.#machines, restart, HEAL_LIMIT_MS);
+    await recovery.untilServing(HEAL_LIMIT_MS);
   }
 
-  /** Let faults happen until the cluster is healed. A timetable is played only once. */
+  /** Cause the faults in the options. A timetable runs only once. Random faults go on until the cluster is healed. */
   async #trouble(): Promise<void> {
-    const isDrawn = this.#options.faults?.some((fault) => typeof fault === "string");
-    for (let stretch = 0; stretch === 0 || isDrawn && !this.#nemesis!.isOver; stretch++) {
-      await this.#nemesis!.play(this.#timetable(stretch));
-    }
-  }
-
-  #timetable(stretch: number): Fault[] {
     const { faults = [], nodes = 3 } = this.#options;
     const kinds = faults.filter((fault) => typeof fault === "string");
     const given = faults.filter((fault) => typeof fault !== "string");
-    if (kinds.length === 0) return given.sort((a, b) => a.atMs - b.atMs);
-    const random = this.simulation!.random.fork(stretch === 0 ? "faults" : `faults ${stretch}`);
-    return drawFaults(random, { nodes, forMs: FAULTS_MS, kinds, all: true });
-  }
-
-  /** Resolves when each of `count` nodes is a member and handles every kind of request. */
-  async #agree(count: number): Promise<void> {
-    const { clock } = this.#environment(0, {});
-    const clients = await Promise.all(
-      Array.from({ length: count }, (_, index) => this.connect({ to: [index] })),
-    );
-    for (;;) {
-      const states = await Promise.all(clients.map((client) => client.admin("status", {})));
-      const isReady = ({ members, alive, connections, clockAheadMs }: NodeStatus) =>
-        members === count && alive === count && connections.peers === count - 1 && clockAheadMs !== null;
-      if (states.every(isReady)) break;
-      await sleep(clock, 20);
+    if (kinds.length === 0) return await this.#nemesis!.play(given.sort((a, b) => a.atMs - b.atMs));
+    for (let stretch = 0; stretch === 0 || !this.#nemesis!.isOver; stretch++) {
+      const random = this.simulation!.random.fork(stretch === 0 ? "faults" : `faults ${stretch}`);
+      await this.#nemesis!.play(drawFaults(random, { nodes, forMs: FAULTS_MS, kinds, all: true }));
     }
-    await Promise.all(clients.map((client) => client.close()));
   }
 
   /** Stop every node, and remove the temporary directory. */

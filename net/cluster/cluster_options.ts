@@ -12,15 +12,15 @@ export interface ClusterOptions {
   /** The seed of a simulation. Absent: the cluster uses the real clock and loopback sockets. */
   readonly seed?: number;
   /**
-   * The faults between the first `Cluster.run` and `Cluster.heal`, in a simulation: either a timetable, or a list of
-   * kinds, which happen when the seed decides. Default: none.
+   * The faults in a simulation, from the first `Cluster.run` until `Cluster.heal`: either a timetable, or a list of
+   * kinds, whose times the seed decides. Default: none.
    */
   readonly faults?: readonly FaultKind[] | readonly Fault[];
-  /** How many simulated machines there are. Those after the first `nodes` can join later. Default: `nodes`. */
+  /** The number of simulated machines. Default: as many as `nodes`. Nodes on additional machines can join later. */
   readonly machines?: number;
   /** Options of every node. The cluster chooses ports and paths itself. */
   readonly node?: Omit<NodeOptions, "host" | "port" | "advertise" | "seeds">;
-  /** Decision functions to replace, to plant bugs: in every node, or by the index of the node. */
+  /** Functions that replace decision functions of the nodes, to plant bugs. They can differ for each node `index`. */
   readonly cores?: NodeCores | ((index: number) => NodeCores);
   /** Options of every client. */
   readonly client?: Omit<ConnectOptions, "environment">;
@@ -30,7 +30,7 @@ export interface ClusterOptions {
   readonly onMessage?: (message: SeenMessage) => void;
 }
 
-/** A fault may begin within a simulated day, and last for as long. */
+/** A fault begins within the first simulated day, and lasts for a day at most. */
 const MOST_MS = 24 * 3_600_000;
 
 export function validateOptions({ nodes = 3, machines = nodes, seed, faults }: ClusterOptions): void {
@@ -44,7 +44,7 @@ export function validateOptions({ nodes = 3, machines = nodes, seed, faults }: C
     throw new RangeError(`nodes: expected 1 to ${machines}, the number of machines, not ${nodes}`);
   }
   if (faults === undefined) return;
-  if (seed === undefined) throw new TypeError("faults need a simulation: give a seed");
+  if (seed === undefined) throw new TypeError("faults need a simulation: set the option seed");
   if (!Array.isArray(faults)) throw new TypeError("faults: expected a list of kinds, or a timetable");
   const timetable = faultShape(machines, real(0, MOST_MS));
   for (const [index, fault] of (faults as readonly (FaultKind | Fault)[]).entries()) {

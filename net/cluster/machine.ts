@@ -10,12 +10,12 @@ import type { Cluster } from "./cluster.ts";
 /** The data directory of a simulated node, on the disk of its machine. */
 export const SIMULATED_PATH = "data";
 const HINTS = hintsDirectory(SIMULATED_PATH), JOURNAL = journalDirectory(SIMULATED_PATH);
-/** Simulated nodes have this port and the next ones. */
+/** The port of the first simulated node. The others have the next ports. */
 const FIRST_PORT = 3001;
-/** A simulated node has two addresses. This is the distance between their ports. */
+/** The fault `move` switches between two addresses of a node. This is the distance between their ports. */
 const MOVED_PORTS = 1000;
 
-/** A machine, its node, and what faults do to them. It outlives the process of the node. */
+/** A machine and its node, which faults can stop or damage. The object stays the same when the node restarts. */
 export class Machine {
   readonly name: string;
   node: Node | null = null;
@@ -29,21 +29,16 @@ export class Machine {
   /** Whether the nemesis must start the node if it is down. */
   isWanted = false;
   starting: Promise<void> | null = null;
-  readonly #cluster: Cluster;
-  readonly #store: string;
-  /** How often the nemesis has started the node. */
   #starts = 0;
   #isStopping = false;
   #isLost = false;
-  /** A backup of the node's disk, from the first time when the node went down as a member. */
+  /** A copy of the disk from the time when this member was first killed. The fault `restore` goes back to this copy. */
   #backup: DiskSnapshot | null = null;
-  /** A backup of the node's journal. Null until the node is a member. */
+  /** A backup of the node's journal, for {@link Machine.repair}. Null until the node is a member. */
   #journal: DiskSnapshot | null = null;
 
   /** @param store the directory of the node's store, on the disk of the machine */
-  constructor(cluster: Cluster, readonly index: number, store: string) {
-    this.#cluster = cluster;
-    this.#store = store;
+  constructor(readonly cluster: Cluster, readonly index: number, readonly store: string) {
     this.name = `node${index + 1}`;
     this.port = cluster.simulation === null ? 0 : FIRST_PORT + index;
   }
@@ -54,11 +49,11 @@ export class Machine {
   }
 
   get disk(): SimulatedDisk {
-    return this.#cluster.simulation!.disk(this.name);
+    return this.cluster.simulation!.disk(this.name);
   }
 
   get isUp(): boolean {
-    return this.#cluster.simulation!.isAlive(this.name);
+    return this.cluster.simulation!.isAlive(this.name);
   }
 
   /** Whether the node is up, and is neither starting nor stopping. */
@@ -70,41 +65,41 @@ export class Machine {
     return !this.#isLost && !this.isRemoved && (this.isWanted || this.isUp);
   }
 
-  /** Whether the node has joined. Before that it has no data, and a backup of its disk would be useless. */
+  /** Whether the node has joined the cluster. */
   get isMember(): boolean {
     return this.#journal !== null;
   }
 
-  /** Rejects if the node does not start; then its process has ended. */
+  /** Start the node. If this fails, its process has ended, and the promise rejects. */
   async start(): Promise<void> {
     const starts = ++this.#starts;
     try {
-      await this.#cluster.start(this.index);
+      await this.cluster.start(this.index);
     } catch (error) {
       this.#endProcess(starts);
       throw error;
     }
   }
 
-  /** End the process of the node, unless the nemesis has started it again after start number `starts`. */
+  /** End the process that belongs to start number `starts` of the node. The process of a later start keeps running. */
   #endProcess(starts: number): void {
-    if (this.#starts === starts) this.#cluster.simulation!.killNode(this.name);
+    if (this.#starts === starts) this.cluster.simulation!.killNode(this.name);
   }
 
-  /** Resolves to false if the node was not serving, or was killed before it had stopped. */
+  /** Stop the node. Resolves to false if it was not serving, or was killed before it had stopped. */
   async stop(): Promise<boolean> {
     if (!this.isServing) return false;
     this.isWanted = true;
     this.#isStopping = true;
     const starts = this.#starts;
-    await this.#cluster.stop(this.index).catch(() => {});
+    await this.cluster.stop(this.index).catch(() => {});
     this.#endProcess(starts);
     const hasStopped = this.#isStopping;
     this.#isStopping = false;
     return hasStopped;
   }
 
-  /** End the node's process, if `power` is true with a power cut. Does nothing if the node should not run. */
+  /** End the node's process, with a power cut if `power` is true. Does nothing if the node should not run. */
   kill(power: boolean): void {
     if (!this.shouldRun) return;
     this.isWanted = true;
@@ -119,27 +114,27 @@ export class Machine {
   }
 
   #end(power: boolean): void {
-    if (this.isUp) this.#cluster.kill(this.index, { power });
+    if (this.isUp) this.cluster.kill(this.index, { power });
     this.starting = null;
     this.#isStopping = false;
   }
 
-  /** Switch to the other one of the two addresses, from the next start of the node. */
+  /** Switch the node to the other one of its two addresses. This takes effect when the node next starts. */
   move(): void {
     this.port += this.moves++ % 2 === 0 ? MOVED_PORTS : -MOVED_PORTS;
   }
 
-  /** Make a backup of the journal, when the node has become a member. */
+  /** Make a backup of the journal. The nemesis calls this when the node has become a member. */
   copyJournal(): void {
     this.#journal = new Map([...this.disk.snapshot()].filter(([path]) => isWithin(path, JOURNAL)));
   }
 
   /** Let the faults `wipe`, `restore` and `bit-rot` delete, replace or damage files. The node must be down. */
   harm({ kind, amount }: Fault, random: SimulatedRandom): void {
-    if (kind === "wipe") this.#replace(this.#store, new Map());
+    if (kind === "wipe") this.#replace(this.store, new Map());
     if (kind === "restore" && this.#backup !== null) this.disk.restore(this.#backup);
     if (kind !== "bit-rot") return;
-    const isOfStore = (path: string) => path.startsWith(`${this.#store}/`);
+    const isOfStore = (path: string) => path.startsWith(`${this.store}/`);
     const files = [...this.disk.snapshot()].filter(([path, bytes]) => bytes && isOfStore(path));
     for (let flips = Math.round(amount); flips > 0 && files.length > 0; flips--) {
       const [path, bytes] = random.pick(files);
@@ -147,11 +142,11 @@ export class Machine {
     }
   }
 
-  /** Repair damaged files as the node's error `message` asks. Returns what was done; null if it asks for nothing. */
+  /** Repair damaged files as the node's error `message` asks. Returns what was done; null if nothing was to be done. */
   repair(message: string): string | null {
     if (message.includes("move it away")) {
       const isOfHints = message.includes(`${HINTS}/`);
-      this.#replace(isOfHints ? HINTS : this.#store, new Map());
+      this.#replace(isOfHints ? HINTS : this.store, new Map());
       return isOfHints ? "its hints are moved away" : "its store is moved away";
     }
     if (!message.includes("from a backup") || this.#journal === null) return null;
@@ -165,7 +160,6 @@ export class Machine {
   }
 }
 
-/** Whether a path is a directory, or lies in it. */
 function isWithin(path: string, directory: string): boolean {
   return `${path}/`.startsWith(`${directory}/`);
 }

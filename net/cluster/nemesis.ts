@@ -4,9 +4,8 @@
  * Faults overlap, and the end of one must not end another. So whenever a fault begins or ends, the nemesis computes the
  * settings of all links, clocks and disks anew from all faults under way.
  *
- * A node is down while any fault keeps it down. If a node fails to start, for example because its disk is full, the
- * nemesis tries again and again, as an init system would. A node that exits by itself is also started again, at the
- * latest when the cluster is repaired.
+ * A node is down while any fault keeps it down. A node that fails to start, for example because its disk is full, is
+ * started again and again. A node that exits by itself is started again, at the latest when the cluster is repaired.
  */
 
 import type { OperatorProtocol } from "../../actors/operator/protocol.ts";
@@ -29,7 +28,7 @@ import type { Simulation } from "../../actors/simulated/simulation.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 
-/** The actors that a `crash` fault may choose. */
+/** The fault `crash` crashes one of these actors, chosen at random. */
 const ACTORS = [
   "ring_manager",
   "replica_store",
@@ -52,17 +51,12 @@ const CHANGE_TIMEOUT_MS = 20_000;
 export type Trouble = {
   /** In simulated milliseconds. */
   readonly atMs: number;
-  /** The indexes of the nodes. */
+  /** The indexes of the affected nodes. */
   readonly nodes: readonly number[];
   readonly what: string;
   /** The fault that began. Absent if the entry is about something else. */
   readonly fault?: Fault;
 };
-
-/** Whether the simulated network or disk counts faults of this kind. The nemesis counts the other kinds. */
-function isCountedElsewhere(kind: Fault["kind"]): boolean {
-  return FAULTS[kind].unit === "chance" || kind === "delay" || kind === "no-space";
-}
 
 export class Nemesis {
   readonly log: Trouble[] = [];
@@ -111,7 +105,7 @@ export class Nemesis {
 
   /**
    * End all faults, start all nodes that should run, and remove lost members. Resolves to false if this takes too long.
-   * `repairNodes` is called between attempts, for nodes that run but cannot vote.
+   * If a lost member cannot be removed, calls `repairNodes` and tries again: some nodes may run, but be unable to vote.
    */
   async heal(limitMs: number, repairNodes: () => Promise<void>): Promise<boolean> {
     this.stop();
@@ -127,7 +121,7 @@ export class Nemesis {
     return true;
   }
 
-  /** Kill a node and start it again, with repairs if necessary. Resolves to false if it is not up in time. */
+  /** Kill a node and start it again, after repairing damaged files. Resolves to false if that takes too long. */
   async restart(index: number, limitMs: number): Promise<boolean> {
     this.nodes[index]!.kill(false);
     return await this.#untilUp(limitMs);
@@ -151,17 +145,18 @@ export class Nemesis {
 
   async #begin(fault: Fault): Promise<void> {
     const { kind, lastsMs } = fault;
-    const { on, loses, process, isMembership } = FAULTS[kind];
+    const { on, loses, process, isMembership, unit } = FAULTS[kind];
     const random = new SimulatedRandom(`fault/${fault.draw}`);
     const nodes = kind === "all-power"
       ? this.nodes.filter((node) => node.shouldRun)
       : fault.nodes.flatMap((index) => this.nodes[index] ?? []);
     if (nodes.length === 0 && on !== "all") return;
-    // A node that has not joined yet has no data to lose, and no backup of its journal for a repair.
+    // Skip the fault if a node has not joined yet: it has no data to lose, and no backup of its journal for a repair.
     if (loses && !losersOf({ kind, nodes }).every((node) => node.isMember)) return;
     if (kind === "ring" && this.nodes.length < 4) return; // all nodes are neighbours, so the fault would cut nothing
     this.#say(nodes, describeFault(fault), fault);
-    if (!isCountedElsewhere(kind)) this.#world.countFault(kind);
+    // Count the fault, unless the simulated network or disk counts faults of its kind itself.
+    if (unit !== "chance" && kind !== "delay" && kind !== "no-space") this.#world.countFault(kind);
     if (kind === "crash") return this.#crash(nodes[0]!, random);
     if (isMembership) return await this.#change(kind, nodes[0]!, nodes[1]);
     this.#active.add(fault);
@@ -190,8 +185,6 @@ export class Nemesis {
     this.cluster.node(node.index).crash(actor);
   }
 
-  // --- starting and stopping nodes ---------------------------------------------------------------------------
-
   #isHeld({ index }: Machine): boolean {
     return [...this.#active].some(({ kind, nodes }) =>
       FAULTS[kind].process === "down" && (FAULTS[kind].on === "all" || nodes.includes(index))
@@ -219,13 +212,11 @@ export class Nemesis {
 
   #repair(node: Machine, error: unknown): void {
     this.#say([node], `does not start: ${error instanceof Error ? error.message : error}`);
-    // While a fault makes reads fail, the files may be intact.
+    // While a fault makes reads fail, the files may be intact, so do not repair them.
     if ([...this.#active].some(({ kind }) => FAULTS[kind].process === "restarted first")) return;
     const done = node.repair(`${error}`);
     if (done !== null) this.#say([node], done);
   }
-
-  // --- changing the members of the cluster -------------------------------------------------------------------
 
   /** Change the members of the cluster. Except for `cancel`, repeat the request until it is accepted. */
   async #change(kind: Fault["kind"], node: Machine, heir: Machine | undefined): Promise<void> {
@@ -256,7 +247,7 @@ export class Nemesis {
     if (kind === "replace" && heir) {
       return await this.#join(heir, () =>
         replace().catch(async (error) => {
-          // After `heal()`, do not cancel the other change: that change removes the lost member (seed 1760006807).
+          // After `heal()`, do not cancel the change that is under way: it removes the lost node (seed 1760006807).
           if (!this.isOver) await this.#cancelOther(error);
           throw error;
         }));
@@ -272,7 +263,7 @@ export class Nemesis {
     }
   }
 
-  /** Resolves to false if the nemesis stops before the cluster accepts, or if `node` is no longer a member. */
+  /** Ask for a membership change until it is accepted. Resolves to false if the nemesis stops or `node` is removed. */
   async #askUntilAccepted(node: Machine, ask: () => Promise<void>, beforeEach = () => {}): Promise<boolean> {
     while (!this.isOver && !node.isRemoved) {
       beforeEach();
@@ -293,7 +284,7 @@ export class Nemesis {
     return error === null;
   }
 
-  /** Cancel the other change that `error` reports, if any. It may wait for a lost member for ever. */
+  /** If `error` reports another membership change, cancel that one. It may wait for a lost member for ever. */
   async #cancelOther(error: Error): Promise<void> {
     if (!error.message.includes("another membership change")) return;
     const other = this.nodes.find((node) => node.shouldRun && node.isServing);
@@ -306,7 +297,7 @@ export class Nemesis {
     return found;
   }
 
-  /** Rejects if the node refuses the change. */
+  /** Send a membership change to a node. Rejects if the node refuses the change. */
   async #ask<K extends "join" | "leave" | "forceRemove" | "replace" | "cancel">(
     { index }: Machine,
     kind: K,
@@ -316,8 +307,6 @@ export class Nemesis {
     const outcome: { ok: true } | Refusal = await client.admin(kind, body, { timeoutMs: CHANGE_TIMEOUT_MS });
     if (!outcome.ok) throw new Error(outcome.message);
   }
-
-  // --- applying the faults under way -------------------------------------------------------------------------
 
   #refresh(): void {
     const { network } = this.#world;

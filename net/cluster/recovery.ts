@@ -1,90 +1,74 @@
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 
-type Restart = (index: number) => Promise<void>;
-
-/** A node of a small cluster is always `under-replicated`. */
+/** Nodes in these states serve requests. In a cluster with fewer than N members, each node is `under-replicated`. */
 const SERVES: ReadonlySet<string> = new Set(["serving", "under-replicated"]);
 const POLL_MS = 250;
-/** Nodes that have moved may not find each other. Then they are restarted with the other addresses as seeds. */
+/** Nodes with new addresses may not find each other. After this time they restart, with all addresses as seeds. */
 const SEARCH_MS = 15_000;
 
-/**
- * Resolves when every member serves and is connected to all others. If that takes more than `limitMs`, rejects with the
- * state of each node. A store that is poisoned by a failed sync refuses all writes, so its node is restarted.
- */
-export async function untilServing(
-  cluster: Cluster,
-  machines: readonly Machine[],
-  restart: Restart,
-  limitMs: number,
-): Promise<void> {
-  for (let waitedMs = 0;; waitedMs += POLL_MS) {
-    const states = await statesOf(cluster, machines);
-    const late = [...states].filter(([, state]) => !SERVES.has(state));
-    if (late.length === 0) return;
-    await restartIf(states, isPoisoned, restart);
-    if (waitedMs === SEARCH_MS && machines.some(({ moves }) => moves > 0)) {
-      await restartIf(states, (state) => !SERVES.has(state), restart);
+/** After faults, waits until all members serve again, and restarts those that cannot recover by themselves. */
+export class Recovery {
+  constructor(
+    readonly cluster: Cluster,
+    readonly machines: readonly Machine[],
+    readonly restart: (index: number) => Promise<void>,
+  ) {}
+
+  /**
+   * Resolves when every member serves and is connected to all others. If that takes more than `limitMs`, rejects with
+   * the state of each node.
+   */
+  async untilServing(limitMs: number): Promise<void> {
+    for (let waitedMs = 0;; waitedMs += POLL_MS) {
+      const states = await this.restartPoisoned();
+      const late = [...states].filter(([, state]) => !SERVES.has(state));
+      if (late.length === 0) return;
+      if (waitedMs === SEARCH_MS && this.machines.some(({ moves }) => moves > 0)) {
+        for (const [index] of late) await this.restart(index);
+      }
+      if (waitedMs >= limitMs) {
+        if (await this.#areStrangers(late)) return;
+        throw new Error(`not all nodes serve: ${[...states.values()].join(", ")}`);
+      }
+      await this.cluster.sleep(POLL_MS);
     }
-    if (waitedMs >= limitMs) {
-      if (await areStrangers(cluster, machines, late)) return;
-      throw new Error(`not all nodes serve: ${[...states.values()].join(", ")}`);
-    }
-    await cluster.sleep(POLL_MS);
   }
-}
 
-export async function restartPoisoned(
-  cluster: Cluster,
-  machines: readonly Machine[],
-  restart: Restart,
-): Promise<void> {
-  await restartIf(await statesOf(cluster, machines), isPoisoned, restart);
-}
+  /**
+   * Restart the nodes whose store refuses all writes after a failed sync. Returns the state of each running node by its
+   * index, or the reason why the node does not answer.
+   */
+  async restartPoisoned(): Promise<ReadonlyMap<number, string>> {
+    const running = [...this.machines.keys()].filter((index) => this.machines[index]!.node);
+    const states = new Map(
+      await Promise.all(running.map(async (index) => [index, await this.#stateOf(index)] as const)),
+    );
+    for (const [index, state] of states) if (state.startsWith("poisoned")) await this.restart(index);
+    return states;
+  }
 
-function isPoisoned(state: string): boolean {
-  return state.startsWith("poisoned");
-}
+  /** Whether all `late` nodes are still waiting to join. This may take for ever, because a member may not vote. */
+  async #areStrangers(late: readonly (readonly [index: number, state: string])[]): Promise<boolean> {
+    const serving = this.machines.findIndex(({ node }, index) =>
+      node && late.every(([other]) => other !== index)
+    );
+    if (serving < 0) return false;
+    await using client = await this.cluster.connect({ to: [serving] });
+    const { members } = await client.admin("clusterState", {});
+    return late.every(([index, state]) =>
+      state === "joining" && members.every(({ address }) => address !== this.machines[index]!.address)
+    );
+  }
 
-async function restartIf(
-  states: ReadonlyMap<number, string>,
-  mustRestart: (state: string) => boolean,
-  restart: Restart,
-): Promise<void> {
-  for (const [index, state] of states) if (mustRestart(state)) await restart(index);
-}
-
-/** Whether all `late` nodes only wait to join. If a member does not vote, they may wait for ever. */
-async function areStrangers(
-  cluster: Cluster,
-  machines: readonly Machine[],
-  late: readonly (readonly [index: number, state: string])[],
-): Promise<boolean> {
-  const serving = machines.findIndex(({ node }, index) => node && late.every(([other]) => other !== index));
-  if (serving < 0) return false;
-  await using client = await cluster.connect({ to: [serving] });
-  const { members } = await client.admin("clusterState", {});
-  return late.every(([index, state]) =>
-    state === "joining" && members.every(({ address }) => address !== machines[index]!.address)
-  );
-}
-
-/** Maps the index of each running node to its state, or to the reason why it does not answer. */
-async function statesOf(cluster: Cluster, machines: readonly Machine[]): Promise<Map<number, string>> {
-  const running = [...machines.keys()].filter((index) => machines[index]!.node);
-  return new Map(
-    await Promise.all(running.map(async (index) => [index, await stateOf(cluster, index)] as const)),
-  );
-}
-
-async function stateOf(cluster: Cluster, index: number): Promise<string> {
-  try {
-    await using client = await cluster.connect({ to: [index] });
-    const { state, members, connections } = await client.admin("status", {});
-    const isConnected = connections.peers === members - 1;
-    return SERVES.has(state) && !isConnected ? "not connected to all members yet" : state;
-  } catch (error) {
-    return error instanceof Error ? error.message : String(error);
+  async #stateOf(index: number): Promise<string> {
+    try {
+      await using client = await this.cluster.connect({ to: [index] });
+      const { state, members, connections } = await client.admin("status", {});
+      const isConnected = connections.peers === members - 1;
+      return SERVES.has(state) && !isConnected ? "not connected to all members yet" : state;
+    } catch (error) {
+      return error instanceof Error ? error.message : String(error);
+    }
   }
 }

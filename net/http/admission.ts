@@ -1,12 +1,11 @@
 /**
- * Decides who may use the HTTP port, except for the public routes. The rules are those of the native port: other
- * machines need credentials, and credentials are accepted only over encrypted connections.
+ * Decides who may use the HTTP port, except for the public routes. Other machines need credentials, and credentials are
+ * accepted only over encrypted connections. The port for denamo's own protocol has the same rules.
  *
  * A browser runs the pages of strangers, and sends requests for them. Two attacks are possible:
  *
- * - A page changes something here. So only changes by the node's own page are accepted: browsers name the page in
- *   `Origin`. A `GET` changes nothing, but it can make a node ask others. So pages of other sites, which browsers mark
- *   in `Sec-Fetch-Site`, may only link to the dashboard.
+ * - A page of another site sends a request that changes data on this node. So such pages may only link to the
+ *   dashboard. Browsers tell which site has sent a request, in `Origin` and `Sec-Fetch-Site`.
  * - A page of `evil.example` makes this name stand for 127.0.0.1 ("DNS rebinding"). Then the browser takes the node for
  *   a part of `evil.example`, and lets the page read everything. So the name in `Host` must be one of this node.
  */
@@ -27,7 +26,7 @@ export interface Admission {
   readonly log: Log;
 }
 
-/** Returns null if nobody has to log in. @throws {HttpError} if the request is not allowed */
+/** Returns the user of the request; null if nobody has to log in. @throws {HttpError} if the request is not allowed */
 export function admit(request: HttpRequest, admission: Admission): User | null {
   const { headers, isLocal, isEncrypted, method } = request;
   const { host = "", origin, authorization, "sec-fetch-site": site = "none" } = headers;
@@ -35,7 +34,7 @@ export function admit(request: HttpRequest, admission: Admission): User | null {
     const help = "give this node a certificate with http.certificate and http.key, or ask on its own machine";
     throw refusal("forbidden", `other machines must use HTTPS: ${help}`);
   }
-  // A browser accepts an encrypted connection only if the certificate has the name for which it has asked.
+  // An encrypted request needs no check of its host: the browser has already compared it with the certificate.
   if (!isEncrypted && !isOwnName(host, admission.names)) {
     const problem = host === "" ? "there is no Host header" : `${host} is not a name of this node`;
     throw refusal("forbidden", `${problem}; use the node's address, or localhost`);
@@ -62,7 +61,6 @@ export function admit(request: HttpRequest, admission: Admission): User | null {
   throw refusal("login-needed", "log in as a user; denamo user add makes one", challenge);
 }
 
-/** Whether the name in a `Host` header can only mean this node. */
 function isOwnName(host: string, names: readonly string[]): boolean {
   const name = host.toLowerCase().replace(/:\d+$/, "");
   return /^(\[[\da-f:.]+\]|\d+\.\d+\.\d+\.\d+|(.+\.)?localhost)$/.test(name) || names.includes(name);

@@ -40,7 +40,7 @@ Deno.test("without a secret, only programs on the same machine may use the HTTP 
   assertMatch(await refused(open("GET", "/who", far)), /^403 other machines need a user, and only a cluster/);
 });
 
-Deno.test("with a secret, everybody must log in as a user, and wrong passwords are logged", async () => {
+Deno.test("with a secret, everybody must log in as a user, and refused requests are logged", async () => {
   const none = await closed("GET", "/who");
   assertEquals([none.status, none.headers["www-authenticate"]], [
     401,
@@ -61,7 +61,7 @@ Deno.test("with a secret, everybody must log in as a user, and wrong passwords a
   assertEquals((await closed("GET", "/who", { ...far, isEncrypted: true })).text, '"ann"\n');
 });
 
-Deno.test("a page of another site can neither read from a node in the browser's own network, nor change it", async () => {
+Deno.test("a web page from another site can neither read nor change a node's data through the visitor's browser", async () => {
   const from = (host: string, origin?: string): Asked => ({ headers: { host, ...(origin && { origin }) } });
   for (
     const host of ["127.0.0.1:8080", "[::1]:8080", "localhost", "denamo.localhost:1", "NODE1.example:8080"]
@@ -91,7 +91,7 @@ Deno.test("a page of another site can neither read from a node in the browser's 
   assertEquals(await fetched("cross-site", "/"), 200);
 });
 
-Deno.test("a user who is changed or removed gets no further events", async () => {
+Deno.test("if a user is changed or removed, no more events are sent to this user", async () => {
   let isCurrent = true;
   let send: SendText = () => {};
   const events = route("GET /events", {

@@ -12,17 +12,17 @@ import {
   ShapeError,
   text,
 } from "../../actors/runtime/shape.ts";
-import type { PutTerms, Requests } from "../requests.ts";
+import type { Requests } from "../requests.ts";
 import { readShownBytes } from "../shown_bytes.ts";
 import { contentTypeOf, contextOf, READ_TERMS, shownValues, termsOf, WRITE_TERMS } from "./key_routes.ts";
 import { type HttpRequest, NO_MEMORY, refusal, shownFailure } from "./message.ts";
 import { JSON_BYTES, readJson } from "./node_routes.ts";
 import { type Route, route } from "./route.ts";
-import { answerOf, MOST_OPERATIONS, refTo } from "./schemas.ts";
+import { answerOf, MOST_OPERATIONS, refTo } from "./openapi.ts";
 
-/** How many keys are read or written at the same time. */
+/** How many keys one batch reads or writes at the same time. */
 const AT_ONCE = 16;
-/** The most bytes of values in one answer. Further reads are refused. */
+/** The most bytes of values in one answer. Reads beyond this limit fail with the code `too-large`. */
 const ANSWER_BYTES = 4 * LIMITS.valueBytes;
 
 const shownText = optional(text(JSON_BYTES));
@@ -41,14 +41,7 @@ const OPERATIONS = list(
   MOST_OPERATIONS,
 );
 
-interface Operation {
-  readonly at: number;
-  readonly op: "get" | "put" | "delete";
-  readonly key: Uint8Array;
-  /** Null unless `op` is `put`. */
-  readonly value: Uint8Array | null;
-  readonly terms: PutTerms;
-}
+type Operation = ReturnType<typeof operationsIn>[number];
 
 export function batchRoute(requests: Pick<Requests, "get" | "put">): Route {
   return route("POST /v1/batch", {
@@ -87,7 +80,7 @@ export function batchRoute(requests: Pick<Requests, "get" | "put">): Route {
   });
 }
 
-function operationsIn(body: unknown): readonly Operation[] {
+function operationsIn(body: unknown) {
   let listed: Shaped<typeof OPERATIONS>;
   try {
     listed = shape(OPERATIONS, body);
@@ -118,7 +111,7 @@ async function resultsOf(
   const results: string[] = [];
   const keys = Map.groupBy(operations, ({ key }) => toHex(key)).values();
   await Promise.all(Array.from({ length: AT_ONCE }, async () => {
-    // All workers take their next key from the same iterator.
+    // All workers share the iterator `keys`, so each key goes to only one of them.
     for (const some of keys) {
       for (const operation of some) {
         const result = JSON.stringify(await make(operation));

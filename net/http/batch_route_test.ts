@@ -38,12 +38,12 @@ Deno.test("a batch has one result for each operation, and operations on one key 
   ) assertMatch((await run(wrong)).error.message, problem);
 });
 
-Deno.test("a body with millions of parts is refused before it is parsed, because that would take many seconds", async () => {
+Deno.test("a JSON body with too many values is refused before it is parsed, because parsing it could take many seconds", async () => {
   const send = sender([batchRoute(new FakeStore())]);
   const problemOf = async (body: string) =>
     JSON.parse((await send("POST", "/v1/batch", { body })).text).error?.message ?? "none";
   for (const part of ["[", '{"a":', '"\\\\",', "0,"]) {
-    assertEquals(await problemOf(`[${part.repeat(20_000)}`), "the body has more than 16000 parts");
+    assertEquals(await problemOf(`[${part.repeat(20_000)}`), "the body has more than 16000 JSON values");
   }
   const value = `${",[{".repeat(20_000)}\\"`;
   assertEquals(await problemOf(JSON.stringify([{ op: "put", key: "a", value }])), "none");
@@ -60,7 +60,7 @@ Deno.test("a batch answers with at most 32 MiB of values, and refuses further re
   assertEquals(codes, ["ok", "ok", "ok", "ok", "too-large"]);
 });
 
-Deno.test("a batch reads no more values when the port has no memory for them, but makes all writes", async () => {
+Deno.test("if there is no memory left for the values that a batch reads, its other reads are refused, but all writes are made", async () => {
   const store = new FakeStore();
   await store.put(null, new TextEncoder().encode("a"), new Uint8Array(1_000));
   let heldBytes = 0;

@@ -20,7 +20,7 @@ const STREAM = {
   200: { description: "Server-sent events.", content: { "text/event-stream": { type: "string" } } },
 };
 
-/** `begin` adds the client, and returns the function that removes it. */
+/** Make an answer that stays open for events. `begin` starts to send them, and returns the function that stops it. */
 export function eventStream(begin: (send: SendText) => () => void): HttpAnswer {
   const headers = { "content-type": "text/event-stream", "cache-control": "no-store" };
   return { status: 200, headers, begin };
@@ -30,11 +30,11 @@ function event(name: string, data: unknown): string {
   return `event: ${name}\ndata: ${JSON.stringify(data)}\n\n`;
 }
 
-/** Follows the cluster also while no dashboard is open, so that a later one can show an incident. */
+/** Collects overviews of the cluster even while no dashboard is open, so that a dashboard can show the last hours. */
 export class Watcher {
   readonly #history = new History(SAMPLES);
   readonly #dashboards = new Set<SendText>();
-  /** The event with the last overview; empty before the first one. */
+  /** The last overview, as the text of an event. Empty before the first overview. */
   #last = "";
 
   constructor(readonly operator: Pick<Ref<OperatorProtocol>, "ask">) {}
@@ -44,15 +44,15 @@ export class Watcher {
     return this.#dashboards.size === 0 ? UNSEEN_MS : EVERY_MS;
   }
 
-  /** Send an overview of the cluster to the dashboards. Rejects with an `AskError` if there is none. */
+  /** Send a new overview to the dashboards. Rejects with an `AskError` if the actor `operator` does not answer. */
   async look(): Promise<void> {
     const overview = await this.operator.ask("overview", {}, ASK);
-    if (overview.sample === this.#history.samples.at(-1)) return; // the operator has returned the same one again
+    if (overview.sample === this.#history.samples.at(-1)) return; // there is no new overview yet
     this.#last = event("overview", { ...overview, news: this.#history.add(overview) });
     for (const send of this.#dashboards) send(this.#last);
   }
 
-  /** Add a dashboard. It first gets the past. Returns the function that removes it. */
+  /** Add a dashboard, and send it the remembered overviews. Returns the function that removes the dashboard. */
   add(send: SendText): () => void {
     const { samples, news } = this.#history;
     send(event("past", { samples, news }) + this.#last);
@@ -61,7 +61,7 @@ export class Watcher {
   }
 }
 
-/** The route for dashboards. `look` is called when one is opened, to get an overview at once. */
+/** The route for dashboards. It calls `look` when a dashboard opens, so that a new overview is collected at once. */
 export function overviewRoute(watcher: Watcher, look: () => void): Route {
   return route("GET /v1/overview", {
     summary: "Follow the whole cluster",
@@ -100,7 +100,7 @@ export function stateRoute(
         const follow = async () => {
           while (isOpen) {
             await sendState(send).catch((error) => {
-              // An actor is restarting or busy. The next event comes a second later.
+              // The actor `operator` is restarting or busy. This loop asks it again a second later.
               if (!(error instanceof AskError)) crash(error);
             });
             await sleep(clock, STATE_MS);

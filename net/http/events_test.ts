@@ -14,7 +14,7 @@ function eventsIn(text: string): [name: string, data: Record<string, unknown>][]
   ) => [name!, JSON.parse(data!)]);
 }
 
-Deno.test("events: a client gets the state of the node every second, until it leaves", async () => {
+Deno.test("events: a client gets the state of the node every second, until the client disconnects", async () => {
   const { clock, environment } = fake();
   let epoch = 0;
   let isBusy = false;
@@ -41,7 +41,7 @@ Deno.test("events: a client gets the state of the node every second, until it le
   assertEquals(clock.pending, 0);
 });
 
-Deno.test("overview: a dashboard that opens later gets the past, and one that has left gets nothing more", async () => {
+Deno.test("dashboard: a page that was just opened first gets the figures of the last hours, and a closed page gets no more data", async () => {
   let sample = { atMs: 0 };
   const ask = () => Promise.resolve({ members: [], problems: [], change: null, sample });
   const watcher = new Watcher({ ask } as unknown as Operator);

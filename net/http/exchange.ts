@@ -6,9 +6,8 @@ import { isLoopback } from "../wire/address.ts";
 import { type HttpAnswer, type HttpRequest, NO_MEMORY, refusal } from "./message.ts";
 
 /**
- * Returns why the framing of a request is doubtful; null if it is not. If a proxy and this node see different ends of a
- * request, a client can hide a second request in the first one ("request smuggling"). `node:http` refuses most, but not
- * all of these requests.
+ * Returns why a proxy and this node could disagree about where a request ends; null if they cannot. A client could then
+ * hide a second request in the first one ("request smuggling"). `node:http` refuses most such requests, but not all.
  */
 export function doubtIn(
   { rawHeaders, httpVersion }: Pick<IncomingMessage, "rawHeaders" | "httpVersion">,
@@ -21,7 +20,7 @@ export function doubtIn(
   if (httpVersion !== "1.1") return "HTTP/1.0 has no Transfer-Encoding";
   return codings.length === 1 && codings[0]!.trim().toLowerCase() === "chunked"
     ? null
-    : "the only Transfer-Encoding that is possible is chunked";
+    : "expected the Transfer-Encoding chunked, or none";
 }
 
 export type HttpClient = Pick<HttpRequest, "remote" | "isLocal" | "isEncrypted" | "isCertified">;
@@ -30,7 +29,7 @@ export function clientOf(socket: IncomingMessage["socket"]): HttpClient {
   const remote = (socket.remoteAddress ?? "").replace(/^::ffff:/, "");
   return {
     remote,
-    // Only the address of the connection is reliable. A proxy can write any address into a header.
+    // Headers such as `X-Forwarded-For` do not count, because a client can write any address into them.
     isLocal: isLoopback(remote),
     isEncrypted: "encrypted" in socket,
     isCertified: (socket as Partial<TLSSocket>).authorized === true,
@@ -58,9 +57,8 @@ export function requestOf(
         throw refusal("too-large", `the ${name} has ${expectedBytes} bytes, the limit is ${mostBytes}`);
       }
       onRead();
-      // A body may come in millions of tiny parts, and a list of them would take far more memory than the body. The
-      // system gives the memory for `expectedBytes` only when it is written to, so a client that sends nothing takes
-      // none.
+      // Copy all parts into one buffer: a list of millions of tiny parts would take far more memory than the body. The
+      // buffer takes memory only when bytes are written to it, so a false `content-length` costs nothing.
       let body = new ByteWriter(expectedBytes);
       let sizeBytes = 0;
       return await new Promise((resolve, reject) => {
@@ -95,7 +93,7 @@ const PROTECTION = {
   "x-content-type-options": "nosniff",
 };
 
-/** Write an answer, for `HEAD` without the body. Returns whether the answer goes on. */
+/** Write an answer; for `HEAD`, only its headers. Returns true if the answer is a stream, which stays open. */
 export function writeAnswer(response: ServerResponse, { status, headers, body, begin }: HttpAnswer): boolean {
   const bytes = typeof body === "string" ? encodeUtf8(body) : body;
   const goesOn = begin !== undefined && response.req.method !== "HEAD";

@@ -4,7 +4,7 @@ import { assertEquals } from "../../actors/runtime/testing/assert.ts";
 import { doubtIn, requestOf } from "./exchange.ts";
 import type { HttpError, HttpRequest } from "./message.ts";
 
-Deno.test("a request is refused if a proxy could see another end of it", () => {
+Deno.test("an HTTP request is refused if a proxy and the node could disagree about where the request ends", () => {
   const doubt = (rawHeaders: string[], httpVersion = "1.1") => doubtIn({ rawHeaders, httpVersion }) !== null;
   const host = ["Host", "a"];
   assertEquals(doubt([...host, "Transfer-Encoding", "Chunked"]), false);
@@ -25,13 +25,13 @@ function chunked(parts: readonly Uint8Array[], hold: HttpRequest["hold"]): HttpR
   return requestOf(message as unknown as IncomingMessage, client, hold, () => {});
 }
 
-Deno.test("a body may come in any number of parts", async () => {
+Deno.test("the body of an HTTP request is read correctly, even if it arrives in many parts", async () => {
   const parts = new Array<Uint8Array>(200_000).fill(Uint8Array.of(97));
   const { body } = chunked(parts, () => true);
   assertEquals((await body("value", parts.length)).length, parts.length);
 });
 
-Deno.test("a body takes memory only as it arrives, and is refused when there is no more", async () => {
+Deno.test("the body of an HTTP request takes memory only as it arrives, and is refused when no memory is left", async () => {
   let heldBytes = 0;
   const hold = (sizeBytes: number) => {
     if (heldBytes + sizeBytes > 10) return false;

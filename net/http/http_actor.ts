@@ -19,16 +19,15 @@ import { memberRoutes } from "./member_routes.ts";
 import { failed, type HttpAnswer, HttpError, type HttpRequest, json, refusal } from "./message.ts";
 import { measureDelays, metricsText, nodeMetrics, portMetrics } from "./metrics.ts";
 import { monitoringRoutes } from "./monitoring_routes.ts";
-import { nodeRoutes } from "./node_routes.ts";
+import { nodeRoutes, Operators } from "./node_routes.ts";
 import { openApi } from "./openapi.ts";
-import { Operators } from "./operators.ts";
 import { pageRoutes } from "./page/files.ts";
 import { readQuery, splitTarget } from "./parameters.ts";
 import { type Route, route, Routes } from "./route.ts";
 import { SlowRequests, slowRequestsRoute } from "./slow_requests.ts";
 
 export type HttpProtocol = PortProtocol & {
-  /** Do the work that is due every second. Sent by a timer. */
+  /** End requests whose deadline has passed, and adjust how many requests are traced. Sent by a timer. */
   tick: [Record<never, never>, void];
   /** Send an overview of the cluster to the dashboards. Sent by a timer, and when a dashboard is opened. */
   look: [Record<never, never>, void];
@@ -40,12 +39,12 @@ export interface HttpActorOptions {
   readonly address: string;
   readonly access: Pick<Access, "logIn" | "isCurrent">;
   readonly figures: RequestFigures;
-  /** The keys for sealing contexts. Without a secret, there are none. */
+  /** Returns the keys that sign the contexts for clients (`context_seal.ts`). Empty if the cluster has no secret. */
   readonly sealKeys: () => readonly Uint8Array[];
 }
 
 const TICK_MS = 1_000;
-/** How long the state of the node is used again for `/readyz` and `/metrics`. Some tools ask for it all the time. */
+/** For this long, `/readyz` and `/metrics` repeat their last answer, because some tools ask very often. */
 const RECENT_MS = 2_500;
 const ASK = { timeoutMs: 2_000 };
 
@@ -107,17 +106,17 @@ export function http(options: HttpActorOptions): ActorSpec<HttpProtocol> {
       port.answer = (request) => answerTo(request, routes, admission);
       context.onStop(() => {
         port.detach();
-        requests.abandon();
+        requests.coordinator.abandon();
       });
       return {
-        answer: (answer) => requests.answer(answer),
-        abandoned: () => requests.abandon(),
+        answer: (answer) => requests.coordinator.answer(answer),
+        abandoned: () => requests.coordinator.abandon(),
         drain() {
           requests.isDraining = true;
           return { waiting: port.waiting };
         },
         tick: periodic(context, "tick", () => {
-          requests.sweep();
+          requests.coordinator.sweep();
           slow.adjust();
         }, () => TICK_MS),
         look: periodic(context, "look", () => watcher.look(), () => watcher.pauseMs, TICK_MS),
@@ -143,7 +142,7 @@ export async function answerTo(
     const answer = await route.answer({ request, user, item, query: readQuery(query, route.query ?? {}) });
     const { begin } = answer;
     if (user === null || begin === undefined) return answer;
-    // If the user is changed or removed, the client hears nothing more, and the port closes the silent connection.
+    // A stream sends no more events after its user was changed or removed. Later the port closes the silent connection.
     return {
       ...answer,
       begin: (send) =>

@@ -7,19 +7,18 @@ export interface HttpOptions {
   readonly port: number;
   /** The address to listen on. Default `127.0.0.1`. */
   readonly host?: string;
-  /** The certificate of the port, as the text of a PEM file. With a certificate and a key, it speaks HTTPS. */
+  /** The certificate of the port, as the text of a PEM file. With a certificate and a key, the port speaks HTTPS. */
   readonly certificate?: string;
   /** The private key of the certificate, as the text of a PEM file. */
   readonly key?: string;
   /**
-   * The certificate of an authority, as the text of a PEM file. If it is given, only clients with a certificate from
-   * this authority can read `/metrics`, and the HTTP port needs a certificate itself. Default: everyone who can reach
-   * the port can read the metrics.
+   * The certificate of an authority, as the text of a PEM file. Only clients with a certificate from this authority can
+   * then read `/metrics`, and the port needs a certificate itself. Default: everyone can read the metrics.
    */
   readonly authority?: string;
 }
 
-/** Returns the address of the port if other machines can read it without encryption; otherwise null. */
+/** Returns the address of the HTTP port if other machines can use it without encryption; otherwise null. */
 export function openHttpOf(http: HttpOptions | undefined): string | null {
   if (http === undefined || http.certificate !== undefined || isLoopback(http.host ?? "127.0.0.1")) {
     return null;
@@ -34,26 +33,26 @@ export function dashboardOf({ host = "127.0.0.1", port, certificate }: HttpOptio
   return `${certificate === undefined ? "http" : "https"}://${formatAddress({ host: name, port })}/`;
 }
 
-/** Throws if a certificate or the key is wrong: the server would start, but refuse every connection. */
+/** Throws if a certificate or the key is not valid. Otherwise the server would start, but refuse every connection. */
 export function validate({ certificate, key, authority }: HttpOptions): void {
   if ((certificate === undefined) !== (key === undefined)) {
-    throw new RangeError("http: a certificate and its key belong together, and one of them is missing");
+    throw new RangeError("http.certificate and http.key need each other: set both, or neither");
   }
   if (certificate === undefined || key === undefined) {
     if (authority === undefined) return;
-    throw new RangeError("http: http.authority also needs http.certificate and http.key");
+    throw new RangeError("http.authority also needs http.certificate and http.key");
   }
   const parsed = <T>(what: string, parse: () => T): T => {
     try {
       return parse();
     } catch {
-      throw new RangeError(`http: the ${what} is not the text of a PEM file`);
+      throw new RangeError(`http.${what} is not a valid ${what} in PEM format`);
     }
   };
   const shown = parsed("certificate", () => new X509Certificate(certificate));
   const own = parsed("key", () => createPrivateKey(key));
   if (authority !== undefined) parsed("authority", () => new X509Certificate(authority));
-  if (!shown.checkPrivateKey(own)) throw new RangeError("http: the key does not belong to the certificate");
+  if (!shown.checkPrivateKey(own)) throw new RangeError("http.key does not belong to http.certificate");
 }
 
 export function secureOptions({ certificate: cert = "", key = "", authority: ca }: HttpOptions) {

@@ -1,12 +1,13 @@
 /**
  * The sockets of the HTTP port. The actor `http` answers the requests (`http_actor.ts`).
  *
- * The port is open from the start of the process until its end, even while actors start or stop. So a liveness probe
- * does not take a node for dead that only needs time to read its data.
+ * The port is open as long as the process runs, even while actors start or stop. So a liveness probe gets an answer
+ * even while the node still reads its data. Without an answer, Kubernetes would restart the node.
  *
  * It uses `node:http`, because `Deno.serve` sets no time limit for a request.
  */
 
+import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { createServer as createSecureServer, type Server as SecureServer } from "node:https";
 import type { Log } from "../../actors/runtime/environment.ts";
@@ -28,58 +29,57 @@ export type Answerer = (request: HttpRequest) => HttpAnswer | Promise<HttpAnswer
 const REQUEST_LIMITS = { headersMs: 10_000, requestMs: 60_000 };
 /** An unused connection is closed after this time. */
 const IDLE_MS = 60_000;
-/** A connection on which nothing was read or written for this long is closed. The longest request takes a minute. */
+/** A connection without any traffic is closed after this time, which is longer than any request may take. */
 const SILENT_MS = 90_000;
 /** How often `node:http` looks for requests that take too long. */
 const LOOK_MS = 1_000;
 /** The most bytes of headers. The context of a key can be long. */
 const HEADERS_BYTES = 128 * 1024;
-/** The most connections. At this limit, an unused one is closed for each new one. */
+/** The most open connections. At this limit, each new connection closes an unused one. */
 const MOST_CONNECTIONS = 1_024;
-/** The most requests of one connection that wait for an answer. If there are more, it is closed. */
+/** The most requests of one connection that wait for an answer. With more, the connection is closed. */
 const MOST_WAITING = 32;
-/** The most bytes of all bodies together, of requests and answers. Further ones are refused. */
+/** The most bytes of all bodies under way, of requests and answers together. Further requests are refused. */
 const MOST_BYTES = 256 * 1024 * 1024;
-/** An answer of this size is always sent. Otherwise clients that read large values slowly would stop the monitoring. */
+/** An answer up to this size is always sent, so that monitoring works even while large answers take all the memory. */
 const SMALL_BYTES = 64 * 1024;
-/** If a client has more unread bytes of a stream, its connection is closed. */
+/** If a client leaves more than this many bytes of an event stream unread, its connection is closed. */
 const UNREAD_BYTES = 1024 * 1024;
 
 interface Connection {
   readonly client: HttpClient;
-  /** The answers that are not complete. */
+  /** The answers that are not completely sent yet. */
   readonly waiting: Set<ServerResponse>;
-  /** A request has ended the connection, and nothing more is read from it. */
+  /** Whether a request was not valid. Further requests of the connection are then ignored. */
   isOver: boolean;
-  /** Resolves when the last request is answered. */
+  /** Resolves when all requests so far are answered. */
   last: Promise<void>;
 }
 
 export class HttpPort {
   /** Answers the requests. The actor `http` sets it when it starts. */
   answer: Answerer = answerWithoutActor;
-  readonly options: HttpOptions;
   readonly #server: Server;
   readonly #secure: SecureServer | null;
-  readonly #log: Log;
-  /** In the order in which they were last used. */
+  /** The open connections. The first one has been unused for the longest time. */
   readonly #connections = new Map<Socket, Connection>();
   readonly #streams = new Set<ServerResponse>();
-  /** The bodies of all requests and answers under way. */
   #heldBytes = 0;
   #unguard = () => {};
 
-  private constructor(options: HttpOptions, log: Log, { headersMs, requestMs }: typeof REQUEST_LIMITS) {
+  private constructor(
+    readonly options: HttpOptions,
+    readonly log: Log,
+    { headersMs, requestMs }: typeof REQUEST_LIMITS,
+  ) {
     const limits = {
       headersTimeout: headersMs,
       requestTimeout: requestMs,
       keepAliveTimeout: IDLE_MS,
       connectionsCheckingInterval: LOOK_MS,
       maxHeaderSize: HEADERS_BYTES,
-      requireHostHeader: false, // doubtIn checks it, with a clearer answer
+      requireHostHeader: false, // doubtIn checks the header, and gives a clearer answer
     };
-    this.options = options;
-    this.#log = log;
     this.#secure = options.certificate === undefined
       ? null
       : createSecureServer({ ...limits, handshakeTimeout: headersMs, ...secureOptions(options) });
@@ -90,33 +90,26 @@ export class HttpPort {
     );
     server.on("request", (request, response) => this.#onRequest(request, response, false));
     server.timeout = SILENT_MS;
-    // The client waits until it is told that it may send the body.
+    // The request has the header `Expect: 100-continue`: the client sends the body only after the node has agreed.
     server.on("checkContinue", (request, response) => this.#onRequest(request, response, true));
-    // Other expectations are ignored.
+    // Other values of the header `Expect` are ignored.
     server.on("checkExpectation", (request, response) => this.#onRequest(request, response, false));
     server.on("clientError", (error, socket) => this.#onBadRequest(error, socket as Socket));
   }
 
-  /** Rejects if the port is in use. */
   static async open(options: HttpOptions, log: Log, limits = REQUEST_LIMITS): Promise<HttpPort> {
     validate(options);
     const { port, host = "127.0.0.1" } = options;
     const opened = new HttpPort(options, log, limits);
-    const server = opened.#server;
-    await new Promise<void>((resolve, reject) => {
-      const refuse = (error: Error) =>
-        reject(new Error(`http: cannot listen on ${host}:${port}: ${error.message}`));
-      server.once("error", refuse);
-      server.listen(port, host, () => {
-        server.off("error", refuse);
-        resolve();
-      });
+    const server = opened.#server.listen(port, host);
+    await once(server, "listening").catch((error) => {
+      throw new Error(`http: cannot listen on ${host}:${port}: ${error.message}`);
     });
     opened.#unguard = guard(server, { host, port }, new RealNetwork(), LIMITS.connections);
     return opened;
   }
 
-  /** The number of requests without a complete answer. Streams do not count. */
+  /** The number of requests without a complete answer. Event streams do not count. */
   get waiting(): number {
     let waiting = -this.#streams.size;
     for (const connection of this.#connections.values()) waiting += unanswered(connection);
@@ -129,7 +122,7 @@ export class HttpPort {
     for (const response of this.#streams) response.end();
   }
 
-  /** New connections use this certificate. */
+  /** Use another certificate for new connections. */
   renew(options: HttpOptions): void {
     if (this.#secure === null) return;
     validate(options);
@@ -143,7 +136,7 @@ export class HttpPort {
   }
 
   #onConnection(socket: Socket): void {
-    socket.on("error", () => {}); // the socket is then closed
+    socket.on("error", () => {}); // after an error, the socket closes by itself
     const isFull = this.#connections.size >= MOST_CONNECTIONS || !spareDescriptors.keepOneFree();
     if (isFull && !this.#closeUnused()) return void socket.destroy();
     const client = clientOf(socket);
@@ -182,7 +175,7 @@ export class HttpPort {
       connection.waiting.delete(response);
     };
     connection.last = connection.last.then(serve).catch((error) => {
-      this.#log.error("an HTTP answer could not be sent", { method: request.method, error });
+      this.log.error("an HTTP answer could not be sent", { method: request.method, error });
       socket.destroy();
     });
   }
@@ -221,13 +214,13 @@ export class HttpPort {
     try {
       const answer = await this.answer(request);
       const sizeBytes = answer.body?.length ?? 0;
-      // Other requests may have changed something, so their answers are always sent. A batch has counted its values.
+      // If memory is short, replace the answer to a GET by an error. After a write, the client must learn the result.
       if (sizeBytes <= SMALL_BYTES || request.hold(sizeBytes) || request.method !== "GET") return answer;
       return failed(NO_MEMORY);
     } catch (error) {
       if (error instanceof HttpError) return error.answer;
       // A bug in one answer must not crash the actor, which serves other clients too.
-      this.#log.error("an HTTP request could not be answered", { method: request.method, error });
+      this.log.error("an HTTP request could not be answered", { method: request.method, error });
       return failed({ code: "crashed", message: "this node has a bug; its log says more", definite: false });
     }
   }
@@ -249,11 +242,11 @@ export class HttpPort {
     end();
   }
 
-  /** The request is not valid HTTP, or did not arrive in time. */
+  /** Refuse a request that is not valid HTTP, or did not arrive in time. */
   #onBadRequest({ code, message }: Error & { readonly code?: string }, socket: Socket): void {
     const waiting = this.#connections.get(socket)?.waiting ?? new Set();
     const [first] = waiting;
-    // The client would take this answer for that to an earlier request.
+    // If an earlier request is not answered yet, the client would take this error for the answer to that request.
     const isEarlier = waiting.size > 1 || first !== undefined && (first.req.complete || first.headersSent);
     if (isEarlier || !socket.writable) return void socket.destroy();
     const isLate = code === "ERR_HTTP_REQUEST_TIMEOUT";
@@ -271,7 +264,7 @@ function unanswered({ waiting }: Connection): number {
   return [...waiting].filter(({ writableFinished }) => !writableFinished).length;
 }
 
-/** Read the rest of a request that was answered early. Some clients read the answer only after sending it. */
+/** Read the rest of a request that is already answered. Some clients read the answer only after sending everything. */
 async function rest(request: IncomingMessage): Promise<void> {
   if (request.complete || request.socket.destroyed) return;
   await new Promise<void>((resolve) => {

@@ -8,11 +8,11 @@ import type { Random } from "../../actors/runtime/environment.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import { type PutTerms, refusalOf, type Requests } from "../requests.ts";
 import { shownBytes } from "../shown_bytes.ts";
-import { accepts, matches, tagOf } from "./conditions.ts";
-import { failed, type HttpAnswer, type HttpRequest, json, refusal } from "./message.ts";
+import type { HttpAnswer, HttpRequest } from "./message.ts";
+import { accepts, failed, json, matches, refusal, tagOf } from "./message.ts";
 import { flag, percentDecode, type ValuesOf, whole } from "./parameters.ts";
 import { type Call, type Content, type Route, route } from "./route.ts";
-import { refTo } from "./schemas.ts";
+import { refTo } from "./openapi.ts";
 
 export const TERMS = {
   timeout: whole(
@@ -49,7 +49,7 @@ const BINARY = "application/octet-stream";
 const JSON_TYPE = "application/json";
 const RAW = { "*/*": { type: "string", format: "binary" } };
 
-/** The latest time that a date can have. */
+/** The latest time that a JavaScript `Date` can have. */
 const LATEST_MS = 8.64e15;
 
 const WRITE_HEADERS = {
@@ -75,7 +75,7 @@ export function keyOf(item: string): Uint8Array {
   throw refusal("bad-request", "the key is not percent-encoded: each % needs two hex digits after it");
 }
 
-/** Returns the options for {@link Requests}. */
+/** Turn the parameters of a request into options for {@link Requests}. */
 export function termsOf({ timeout, strict, ...more }: ValuesOf<typeof READ_TERMS & typeof WRITE_TERMS>) {
   return {
     ...more,
@@ -84,7 +84,7 @@ export function termsOf({ timeout, strict, ...more }: ValuesOf<typeof READ_TERMS
   };
 }
 
-/** `random` makes the lines that separate the parts of an answer. */
+/** `random` makes the boundaries between the parts of `multipart` answers. */
 export function keyRoutes(
   requests: Pick<Requests, "get" | "put">,
   random: Pick<Random, "bytes">,
@@ -128,7 +128,7 @@ export function keyRoutes(
         },
       },
       async answer({ request, user, item, query }) {
-        // Reads without parameters may share an answer, so that a hot large value does not stop the node.
+        // Simultaneous reads of a key share one result if they have no parameters. This saves memory for large values.
         const terms = Object.keys(query).length === 0 ? undefined : termsOf(query);
         const found = await requests.get(user, storedKeyOf(keyOf(item)), terms);
         return found.ok ? shown(found, request.headers, () => toHex(random.bytes(12))) : failed(found);
@@ -191,7 +191,7 @@ async function write(
         : `the key has a value with the entity tag ${tag}`;
       return failed({ code: "condition-failed", message, definite: true }, versionHeaders(found.context));
     }
-    // The write uses the context of this read. So a write that is made in between is not replaced.
+    // The write uses the context of this read. So it does not replace what other clients write after the read.
     context ??= found.context;
   }
   const replaced = context === null ? { replace: true } : { context };
@@ -252,7 +252,7 @@ function shown(found: GetSuccess, request: HttpRequest["headers"], newBoundary: 
   };
 }
 
-/** Whether a client asks for JSON, and not for the value as it is. It then gets the context and the times, too. */
+/** Whether a client wants a JSON object with the value, its context and its times, and not only the value's bytes. */
 function wantsJson(accept: string | undefined, contentType: string): boolean {
   const type = contentType.split(";")[0]!.trim().toLowerCase();
   if (!accepts(accept, JSON_TYPE) || accepts(accept, BINARY)) return false;

@@ -30,7 +30,7 @@ Deno.test("a key is written, read and deleted, and every answer has the new cont
   assertEquals([deleted.status, deleted.headers[CONTEXT]], [404, "02"]);
 });
 
-Deno.test("keys with any bytes are different keys, and a path with another slash is refused", async () => {
+Deno.test("a key in a path can have any bytes if they are percent-encoded, and a path with an additional slash is refused", async () => {
   const { send, store } = begin();
   const anyKey = fc.uint8Array({ minLength: 1, maxLength: 20 });
   await fc.assert(fc.asyncProperty(anyKey, fc.uint8Array({ maxLength: 20 }), async (key, value) => {
@@ -128,7 +128,7 @@ Deno.test("If-Match and If-None-Match: a write happens only if the value is the 
   assertEquals((await send("GET", "/v1/keys/a")).text, "second");
 });
 
-Deno.test("a write that is made between the condition and the write is not lost, but becomes a sibling", async () => {
+Deno.test("if another client writes after If-None-Match was checked and before the write, both values are kept as siblings", async () => {
   const { send, store } = begin();
   store.onPut = () => void store.put(null, encodeUtf8("a"), encodeUtf8("theirs"));
   assertEquals(

@@ -8,20 +8,20 @@ import { TERMS } from "./key_routes.ts";
 import { failed, json } from "./message.ts";
 import { bytes, type Parameter, whole } from "./parameters.ts";
 import { type Route, route } from "./route.ts";
-import { answerOf } from "./schemas.ts";
+import { answerOf } from "./openapi.ts";
 
 const DEFAULT_LIMIT = 100;
 
-/** Returns the partition and, after a dot, the key in base64. */
+/** Write a position in a listing as text: the partition and, after a dot, the last listed key in base64. */
 export function cursorOf({ partition, after }: Place): string {
   const key = after?.toBase64({ alphabet: "base64url", omitPadding: true });
   return key === undefined ? String(partition) : `${partition}.${key}`;
 }
 
-/** Returns undefined if the text is not valid. */
+/** Read a text that {@link cursorOf} has written. Returns undefined if the text is not valid. */
 export function readCursor(text: string): Place | undefined {
   const [, partition, key] = /^(\d{1,5})(?:\.([\w-]+))?$/.exec(text) ?? [];
-  // The place after the last partition is valid, too: there, a listing ends.
+  // One more than the number of the last partition is valid, too: it stands for the end of a listing.
   if (partition === undefined || Number(partition) > LIMITS.partitions) return undefined;
   if (key === undefined) return { partition: Number(partition), after: null };
   try {

@@ -7,7 +7,7 @@ import { assertEquals, assertMatch } from "../../actors/runtime/testing/assert.t
 import { cursorOf, listRoute, readCursor } from "./list_route.ts";
 import { sender } from "./testing/api.ts";
 
-Deno.test("the cursor of a listing leads back to the same place, and a made-up cursor is refused", () => {
+Deno.test("a listing continues at the position in its cursor, and an invalid cursor is refused", () => {
   const anyPlace = fc.record({
     partition: fc.nat(LIMITS.partitions),
     after: fc.option(fc.uint8Array({ minLength: 1, maxLength: LIMITS.keyBytes })),

@@ -7,11 +7,10 @@ import type { MemberState, Planned, PreviewRequest } from "../../actors/operator
 import { decodeUtf8 } from "../../actors/runtime/bytes.ts";
 import { parseAddress } from "../wire/address.ts";
 import { json } from "./message.ts";
-import { MEMBER } from "./node_routes.ts";
-import type { Operators } from "./operators.ts";
+import { MEMBER, type Operators } from "./node_routes.ts";
 import { flag, type Parameters, required, whole } from "./parameters.ts";
 import { type Call, type Route, route } from "./route.ts";
-import { answerOf } from "./schemas.ts";
+import { answerOf } from "./openapi.ts";
 
 const ADDRESS = required<string>({
   description: "The address of the empty node.",
@@ -31,19 +30,19 @@ const COMMIT = {
   ),
 };
 
-/** A change, with the parameters `node` for a member and `address` for an empty node. */
+/** A membership change. Its parameter `node` names a member, and `address` is the address of a node that is to join. */
 interface Change<P extends Parameters> {
   readonly kind: PreviewRequest["kind"];
   readonly summary: string;
   readonly description: string;
   readonly query: P;
-  /** Make the change. `member` is the one that the parameter `node` names. */
+  /** Make the change. `member` is the member that the parameter `node` names. */
   make(call: Call<P>, planned: Planned, member: MemberState): Promise<unknown>;
 }
 
 /** The routes for membership changes. `own` is the address of this node. */
 export function memberRoutes(operators: Operators, own: string): readonly Route[] {
-  /** Make the routes for the plan and for the change. */
+  /** Make the two routes of a change: `GET` shows the plan, and `POST` makes the change. */
   const both = <const P extends Parameters>({ kind, summary, query, make, ...more }: Change<P>): Route[] => {
     const description = `${more.description} Only administrators may do this.`;
     const memberIn = async (call: Call<Parameters>) => {

@@ -1,5 +1,6 @@
-/** Requests and answers of the HTTP port, apart from the sockets. So tests need no server. */
+/** Requests and answers of the HTTP port. They do not depend on sockets, so tests need no server. */
 
+import { createHash } from "node:crypto";
 import { type ClientFailure, definitely } from "../client/errors.ts";
 
 /** A request. Its body is read only when the route asks for it. */
@@ -9,15 +10,15 @@ export interface HttpRequest {
   readonly target: string;
   /** The headers. Their names are in lower case. */
   readonly headers: Readonly<Record<string, string | undefined>>;
-  /** Without the port. */
+  /** The IP address of the client, without the port. */
   readonly remote: string;
   readonly isLocal: boolean;
   readonly isEncrypted: boolean;
   /** Whether the client has shown a certificate that `http.authority` has signed. */
   readonly isCertified: boolean;
-  /** Read the whole body. `name` stands for it in error messages. Rejects if it has more than `mostBytes` bytes. */
+  /** Read the whole body. Rejects if it has more than `mostBytes` bytes. `name` describes the body in that error. */
   body(name: string, mostBytes: number): Promise<Uint8Array>;
-  /** Reserve memory for a part of a large answer. Returns false if the requests under way take too much. */
+  /** Reserve memory for a part of a request or an answer. Returns false if too much memory is reserved already. */
   hold(sizeBytes: number): boolean;
 }
 
@@ -28,11 +29,11 @@ export interface HttpAnswer {
   /** The names are in lower case. The server adds `content-length`. */
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: string | Uint8Array;
-  /** Keeps the answer open. Gets the means to send text, and returns what to do when the client has left. */
+  /** Only for streams: starts to send text with `send`. Returns a function that must be called when the stream ends. */
   readonly begin?: (send: SendText) => () => void;
 }
 
-/** The HTTP status for each code. All other codes are refusals of the operator, with the status 409. */
+/** The HTTP status for each error code. All other codes come from the actor `operator`, and get the status 409. */
 const STATUSES: Readonly<Record<string, number>> = {
   "bad-request": 400,
   "bad-context": 400,
@@ -60,7 +61,7 @@ export type ShownFailure = Pick<ClientFailure, "message" | "definite" | "answere
   readonly code: string;
 };
 
-/** Returns the JSON that describes a failure. The command line prints the same. */
+/** Returns the JSON that describes a failure. The command line prints the same JSON. */
 export function shownFailure({ code, message, definite, answered, needed }: ShownFailure): object {
   const quorum = answered === undefined ? {} : { answered, needed };
   return { error: { code, message, definite, ...quorum } };
@@ -84,7 +85,6 @@ export function plain(body: string, status = 200): HttpAnswer {
   return { status, headers: { "content-type": "text/plain; charset=utf-8" }, body };
 }
 
-/** Refuses a request. The client gets `answer`. */
 export class HttpError extends Error {
   override readonly name = "HttpError";
 
@@ -95,7 +95,31 @@ export class HttpError extends Error {
 
 export const NO_MEMORY = definitely("overloaded", "this node has too many large requests; try again");
 
-/** Refuse a request that has changed nothing. */
+/** Returns the error for a request that this node refuses. The request has changed nothing. */
 export function refusal(code: string, message: string, headers?: HttpAnswer["headers"]): HttpError {
   return new HttpError(failed({ code, message, definite: true }, headers), message);
+}
+
+const TAG_DIGITS = 24;
+
+/** Returns an entity tag: a hash of a file, or of the context of a key, which changes with every write. */
+export function tagOf(content: Uint8Array | string): string {
+  return `"${createHash("sha256").update(content).digest("hex").slice(0, TAG_DIGITS)}"`;
+}
+
+/** Whether the header lists this entity tag, or is `*`. False if `tag` is null, because the key has no value. */
+export function matches(header: string, tag: string | null): boolean {
+  if (tag === null) return false;
+  return header.split(",").map((one) => one.trim().replace(/^W\//, "")).some((one) =>
+    one === "*" || one === tag
+  );
+}
+
+export function accepts(accept: string | undefined, type: string): boolean {
+  if (accept === undefined) return true;
+  const wider = [type, `${type.split("/")[0]}/*`, "*/*"];
+  return accept.toLowerCase().split(",").some((range) => {
+    const [name, ...parameters] = range.split(";").map((part) => part.trim());
+    return wider.includes(name!) && !parameters.some((one) => /^q=0(\.0*)?$/.test(one));
+  });
 }

@@ -4,7 +4,7 @@ import type { NodeStatus } from "../../actors/operator/protocol.ts";
 import type { Clock } from "../../actors/runtime/environment.ts";
 import { Histogram, type RequestFigures } from "../request_figures.ts";
 
-/** The labels are `name="value"`. */
+/** A number with its labels, which are written as `name="value"`. */
 type Labelled = readonly [labels: string, value: number];
 
 /** One number, or one for each set of labels. Null if the node does not have the metric. */
@@ -52,7 +52,6 @@ export function nodeMetrics(status: NodeStatus): Metrics {
   const ofActors = (value: (actor: NodeStatus["actors"][number]) => number) =>
     labelled("actor", actors.map((actor) => [actor.name, value(actor)]));
   return {
-    // The cluster, as this node sees it.
     denamo_build_info: ["Always 1; the label is the version.", labelled("version", [[status.version, 1]])],
     denamo_uptime_seconds: ["Time since the node started.", seconds(status.uptimeMs)],
     denamo_severity: [
@@ -70,14 +69,10 @@ export function nodeMetrics(status: NodeStatus): Metrics {
       "How far this node's clock is ahead of most members' clocks; missing if that is unknown.",
       seconds(status.clockAheadMs),
     ],
-
-    // Requests of clients.
     denamo_requests_in_flight: ["Requests under way.", coordinator.inFlight],
     denamo_failovers_total: ["Writes that needed a second coordinator.", coordinator.failovers],
     denamo_sloppy_writes_total: ["Writes for which stand-ins had to count.", coordinator.sloppyPuts],
     denamo_read_repairs_total: ["Replicas that a read found outdated and repaired.", coordinator.readRepairs],
-
-    // The store.
     denamo_keys: ["Keys that this node holds.", engine.keys],
     denamo_live_bytes: ["Bytes of keys and records that are live.", engine.liveBytes],
     denamo_disk_bytes: ["Bytes that the store takes on disk.", engine.diskBytes],
@@ -90,8 +85,6 @@ export function nodeMetrics(status: NodeStatus): Metrics {
     denamo_damaged_places_total: ["Damaged places found on the disk.", damage],
     denamo_tombstones: ["Tombstones that are not collected yet.", tombstones.known],
     denamo_tombstones_collected_total: ["Tombstones that were collected.", tombstones.collected],
-
-    // Background work.
     denamo_partitions_incomplete: ["Incomplete partitions: they may lack acknowledged writes.", notWhole],
     denamo_hints: ["Hints: writes kept for members that are down.", hints.count],
     denamo_hint_bytes: ["Bytes of the hints.", hints.bytes],
@@ -119,8 +112,6 @@ export function nodeMetrics(status: NodeStatus): Metrics {
     denamo_copied_bytes_total: ["Bytes fetched from other owners.", status.copies.fetchedBytes],
     denamo_background_bytes_total: ["Bytes that repair and moves have read or sent.", background.spentBytes],
     denamo_background_paused: ["1 if an operator has paused background work.", background.isPaused ? 1 : 0],
-
-    // The process.
     denamo_connections: ["Open connections.", labelled("kind", Object.entries(status.connections))],
     denamo_messages_lost_total: ["Messages to members that were not sent.", status.messages.lostToPeers],
     denamo_actor_restarts_total: ["Restarts of each actor.", ofActors(({ restarts }) => restarts)],
@@ -156,7 +147,7 @@ export function metricsText(metrics: Metrics): string {
   return text;
 }
 
-/** In this format, a bucket also counts what all buckets before it have counted. */
+/** Write a histogram. In this format, the count of a bucket includes the counts of all buckets before it. */
 function shownHistogram(name: string, { counts, sumS }: Histogram): string {
   let text = "";
   let sum = 0;
@@ -169,7 +160,7 @@ function shownHistogram(name: string, { counts, sumS }: Histogram): string {
 
 const EVERY_MS = 500;
 
-/** Measure every {@link EVERY_MS} how late timers run, because the node is busy. */
+/** Measure every {@link EVERY_MS} how late a timer runs. The busier the node is, the later its timers run. */
 export function measureDelays(clock: Clock): { readonly delays: Histogram; readonly stop: () => void } {
   const delays = new Histogram();
   const wait = () => {

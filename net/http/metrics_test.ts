@@ -4,7 +4,7 @@ import { Cluster } from "../cluster/cluster.ts";
 import { Histogram, RequestFigures } from "../request_figures.ts";
 import { measureDelays, metricsText, nodeMetrics, portMetrics } from "./metrics.ts";
 
-Deno.test("metrics: requests are counted by operation and outcome, and a histogram counts every shorter duration", async () => {
+Deno.test("metrics: requests are counted by operation and outcome, and by how long they took", async () => {
   await using cluster = await Cluster.inProcess({ nodes: 1, seed: 1 });
   const known = await cluster.run(async () => await (await cluster.connect()).admin("status", {}));
   const status = { ...known, verdict: { ...known.verdict, severity: "failing" } } as const;
@@ -36,7 +36,7 @@ Deno.test("metrics: requests are counted by operation and outcome, and a histogr
   assertMatch(text, /^# TYPE denamo_request_duration_seconds histogram$/m);
 });
 
-Deno.test("metrics: the delay of the event loop is how much later than planned a timer runs", async () => {
+Deno.test("metrics: the delay of the event loop is measured by how late a timer runs", async () => {
   const { clock } = fake();
   const { delays, stop } = measureDelays(clock);
   await clock.advance(1_250);

@@ -1,12 +1,76 @@
-import { LIMITS } from "../../actors/runtime/limits.ts";
-import { type HttpRequest, json, refusal } from "./message.ts";
-import { keyOf } from "./key_routes.ts";
-import type { Operators } from "./operators.ts";
-import { text, whole } from "./parameters.ts";
-import { type Route, route } from "./route.ts";
-import { answerOf, MOST_OPERATIONS, refTo } from "./schemas.ts";
+/** The routes that read or change the state of a node, and the class that sends their requests to the nodes. */
 
-/** The operator must answer a little later than the replicas; see `operators.ts`. */
+import type { User } from "../../actors/access/users.ts";
+import type { MemberState, OperatorProtocol } from "../../actors/operator/protocol.ts";
+import type { Refusal } from "../../actors/ring_manager/protocol.ts";
+import type { ActorContext } from "../../actors/runtime/actor.ts";
+import { LIMITS } from "../../actors/runtime/limits.ts";
+import type { AskKind, Body, Protocol, Reply } from "../../actors/runtime/protocol.ts";
+import { askAt, askOperator } from "../operator_requests.ts";
+import { ADMIN_REQUESTS } from "../wire/messages/admin.ts";
+import { failed, HttpError, type HttpRequest, json, refusal } from "./message.ts";
+import { keyOf } from "./key_routes.ts";
+import { answerOf, MOST_OPERATIONS, refTo, type SCHEMAS } from "./openapi.ts";
+import { type Parameters, text, whole } from "./parameters.ts";
+import { type Call, type Route, route } from "./route.ts";
+
+/** The time limits for a request that only reads, and for one that changes something. */
+const QUESTION_MS = 5_000, CHANGE_MS = 30_000;
+
+/** A change that fails with one of these codes has certainly not been made. */
+const NOT_DONE: readonly string[] = ["bad-request", "forbidden", "dead", "overloaded", "unreachable"];
+
+type From = Pick<Call<Parameters>, "request" | "user">;
+
+type Answered<K extends AskKind<OperatorProtocol>> = Exclude<
+  Reply<OperatorProtocol, K>,
+  { readonly ok: false }
+>;
+
+/** Sends requests to the actor `operator` of any member. So the dashboard of each node shows the whole cluster. */
+export class Operators {
+  /** @param isCurrent returns false if a user was changed or removed after logging in */
+  constructor(
+    readonly context: Pick<ActorContext<Protocol>, "log" | "ref" | "environment">,
+    readonly isCurrent: (user: User) => boolean,
+  ) {}
+
+  /** Ask the node at `address`, or this node. @throws {HttpError} if the request is refused or fails */
+  async ask<K extends AskKind<OperatorProtocol>>(
+    { request: { remote }, user }: From,
+    kind: K,
+    body: Body<OperatorProtocol, K>,
+    address: string | null = null,
+  ): Promise<Answered<K>> {
+    const isChange = ADMIN_REQUESTS[kind].isChange === true;
+    const timeoutMs = isChange ? CHANGE_MS : QUESTION_MS;
+    const asked = { sender: { remote, user }, isCurrent: this.isCurrent, kind, body, timeoutMs };
+    const answer = address === null
+      ? await askOperator(this.context, asked)
+      : await askOperator(this.context, asked, (kind, body) =>
+        askAt(this.context.environment, address, kind, body, timeoutMs));
+    if (!answer.ok) {
+      const definite = !isChange || NOT_DONE.includes(answer.code);
+      throw new HttpError(failed({ ...answer, definite }), answer.message);
+    }
+    const reply = answer.reply as Answered<K> | Refusal;
+    if ("ok" in reply && reply.ok === false) {
+      throw new HttpError(failed({ definite: true, ...reply }), reply.message);
+    }
+    return reply as Answered<K>;
+  }
+
+  /** Find a member by its id or its address. @throws {HttpError} if there is none */
+  async member(from: From, name: string): Promise<MemberState> {
+    const { members } = await this.ask(from, "clusterState", {});
+    const found = members.find(({ id, address }) => id === name || address === name);
+    if (found !== undefined) return found;
+    const known = members.map(({ address }) => address).join(", ");
+    throw refusal("not-found", `${name} is not a member; the members are ${known}`);
+  }
+}
+
+/** How long `explain` may wait for the replicas. This is less than `QUESTION_MS`, the limit for the whole request. */
 const EXPLAIN_MS = LIMITS.defaultDeadlineMs / 2;
 
 export const MEMBER = text(
@@ -21,15 +85,15 @@ const AT = {
 
 const ADMIN_ONLY = "Only administrators may see this.";
 
-/** Every member can answer these questions. They have no body. */
+/** The requests for information that any member answers, and that have no body. */
 type Question = "status" | "health" | "clusterState" | "ring" | "partitions";
 
 export function nodeRoutes(operators: Operators): readonly Route[] {
-  /** The route asks the operator of this node, or of the member in the parameter `node`. */
+  /** Make a route that asks this node or, if the parameter `node` names a member, that member. */
   const asking = (
     kind: Question,
     place: `GET /${string}`,
-    schema: Parameters<typeof answerOf>[0],
+    schema: keyof typeof SCHEMAS,
     summary: string,
     description?: string,
   ) =>
@@ -89,22 +153,22 @@ export function nodeRoutes(operators: Operators): readonly Route[] {
       async answer(call) {
         const set = await readJson(call.request);
         if (set === null) throw refusal("bad-request", "expected a record with mostBytesPerS and isPaused");
-        // The operator checks the fields.
+        // The settings are not validated here, but by the actor `operator`.
         return json(await operators.ask(call, "background", { set: set as never }));
       },
     }),
   ];
 }
 
-/** A value of the largest size must fit, in base64. */
+/** The most bytes of a body with JSON. The largest value fits in as base64. */
 export const JSON_BYTES = 2 * LIMITS.valueBytes;
 
-/** The most lists, records and commas in a body with JSON. The largest batch has fewer. */
+/** The most commas and opening brackets in a body with JSON. The largest batch has fewer. */
 const JSON_PARTS = 16 * MOST_OPERATIONS;
 
 export async function readJson({ body }: HttpRequest): Promise<unknown> {
   const bytes = await body("body", JSON_BYTES);
-  if (!hasFewParts(bytes)) throw refusal("too-large", `the body has more than ${JSON_PARTS} parts`);
+  if (!hasFewParts(bytes)) throw refusal("too-large", `the body has more than ${JSON_PARTS} JSON values`);
   try {
     return JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes));
   } catch (error) {
@@ -113,8 +177,8 @@ export async function readJson({ body }: HttpRequest): Promise<unknown> {
 }
 
 /**
- * Whether a JSON text has at most {@link JSON_PARTS} parts. `JSON.parse` needs many seconds for millions of them, and
- * the node could not do anything else meanwhile.
+ * Whether a JSON text has at most {@link JSON_PARTS} commas and brackets. `JSON.parse` needs many seconds for millions
+ * of values, and the node could not do anything else meanwhile.
  */
 function hasFewParts(json: Uint8Array): boolean {
   let parts = 0;

@@ -1,7 +1,197 @@
-/** Makes the OpenAPI document from the table of routes (https://spec.openapis.org/oas/v3.1.0). */
+/**
+ * Makes the OpenAPI document (https://spec.openapis.org/oas/v3.1.0) from the table of routes, and from the schemas of
+ * the bodies. The schemas name only the fields that other programs rely on; `actors/operator/protocol.ts` describes all
+ * fields in the answers. A test compares the schemas with real answers.
+ */
 
+import { ITEM_TYPES } from "../../actors/objects/stored_key.ts";
 import type { Content, Route } from "./route.ts";
-import { refTo, type Schema, SCHEMAS } from "./schemas.ts";
+
+export type Schema = Readonly<Record<string, unknown>>;
+
+const string: Schema = { type: "string" };
+const number: Schema = { type: "number" };
+const integer: Schema = { type: "integer" };
+const boolean: Schema = { type: "boolean" };
+const anything: Schema = { type: "object" };
+
+const list = (items: Schema): Schema => ({ type: "array", items });
+const orNull = (schema: Schema): Schema => ({ anyOf: [schema, { type: "null" }] });
+const described = (schema: Schema, description: string): Schema => ({ ...schema, description });
+
+function record(
+  required: Readonly<Record<string, Schema>>,
+  optional: Readonly<Record<string, Schema>> = {},
+): Schema {
+  return { type: "object", properties: { ...required, ...optional }, required: Object.keys(required) };
+}
+
+export function refTo(name: keyof typeof SCHEMAS): Schema {
+  return { $ref: `#/components/schemas/${name}` };
+}
+
+export function answerOf(name: keyof typeof SCHEMAS): Readonly<Record<number, Content>> {
+  return { 200: { description: "The answer.", content: { "application/json": refTo(name) } } };
+}
+
+const bytes = (name: string, what: string) => ({
+  [name]: described(string, `${what}, if it is valid UTF-8.`),
+  [`${name}_base64`]: described(string, `${what} in base64, if it is not valid UTF-8.`),
+});
+
+const member = { id: string, address: string, zone: string, weight: number };
+const liveness: Schema = { enum: ["alive", "suspect", "down"] };
+const context = described(string, "The context in hexadecimal. Send it with the next write of the key.");
+
+const value = record({ crc32c: integer, writtenMs: integer }, {
+  ...bytes("value", "The value"),
+  expiresMs: integer,
+  contentType: string,
+});
+
+const failure = record({
+  code: described(string, "The reason, for programs."),
+  message: described(string, "The reason, for people."),
+  definite: described(boolean, "Whether it is certain that nothing was changed."),
+}, { answered: integer, needed: integer });
+
+const verdict = record({
+  severity: { enum: ["healthy", "degraded", "failing"] },
+  problems: list(record({
+    code: string,
+    member: orNull(string),
+    severity: { enum: ["degraded", "failing"] },
+    message: string,
+    forMs: integer,
+    help: list(record({ purpose: string, command: string })),
+  })),
+});
+
+const settings = {
+  mostBytesPerS: described(orNull(integer), "The most bytes per second. Null for the default."),
+  isPaused: boolean,
+};
+
+const operation = record({ op: { enum: ["get", "put", "delete"] } }, {
+  ...bytes("key", "The key"),
+  ...bytes("value", "The value to write"),
+  context: described(string, "The write replaces the versions that this context covers. Default: all."),
+  ttl: described(integer, "Seconds after which the value expires."),
+  contentType: described(string, "The content type of the value."),
+});
+
+const span = record({
+  traceId: string,
+  id: string,
+  parentId: orNull(string),
+  name: string,
+  node: string,
+  startMs: number,
+  durationMs: number,
+  attributes: anything,
+  error: orNull(string),
+});
+
+export const MOST_OPERATIONS = 1_000;
+
+export const SCHEMAS = {
+  Error: record({ error: failure }),
+  Values: record({ context, values: list(value) }),
+  Keys: record({
+    keys: list(record({}, {
+      ...bytes("key", "The key"),
+      items: described(
+        { enum: Object.keys(ITEM_TYPES) },
+        "Present if the key has items, such as the fields of a hash. `GET /v1/keys/{key}` does not return them.",
+      ),
+    })),
+    cursor: described(orNull(string), "Send it to get the next keys. Null after the last one."),
+  }),
+  Operations: { ...list(operation), maxItems: MOST_OPERATIONS },
+  Results: list(record({}, { context, values: list(value), error: failure })),
+  Verdict: verdict,
+  Status: record({
+    version: string,
+    node: string,
+    address: string,
+    verdict,
+    uptimeMs: integer,
+    state: string,
+    cluster: string,
+    epoch: integer,
+    members: integer,
+    alive: integer,
+    underReplicated: boolean,
+    votes: boolean,
+    moves: orNull(anything),
+    coordinator: record({ inFlight: integer, gets: integer, puts: integer, failures: anything }),
+    store: anything,
+    background: anything,
+    repair: anything,
+    copies: anything,
+    collection: anything,
+    hints: record({ count: integer, bytes: integer }),
+    process: orNull(record({ cpuMs: number, residentBytes: integer })),
+    connections: record({ clients: integer, peers: integer }),
+    actors: list(
+      record({ name: string, restarts: integer, waiting: integer, handled: integer, refused: integer }),
+    ),
+  }),
+  Cluster: record({
+    cluster: string,
+    clusterId: string,
+    ring: record({ epoch: integer, checksum: integer }),
+    quorum: record({ n: integer, r: integer, w: integer, sloppy: boolean }),
+    underReplicated: boolean,
+    members: list(record({ ...member, liveness, owns: integer, incarnation: integer, silentMs: integer })),
+  }),
+  Ring: record({
+    epoch: integer,
+    checksum: integer,
+    members: list(record(member)),
+    owners: described(list(list(integer)), "For each partition, its owners as indexes into `members`."),
+  }),
+  Partitions: record({
+    epoch: integer,
+    partitions: list(record({
+      partition: integer,
+      wholeMs: orNull(number),
+      keys: orNull(integer),
+      digest: orNull(string),
+    })),
+  }),
+  Explanation: record({
+    partition: integer,
+    epoch: integer,
+    replicas: list(record({
+      node: string,
+      address: string,
+      liveness,
+      answer: string,
+      version: list(string),
+      siblings: list(record({ dot: string, sizeBytes: integer, tombstone: boolean })),
+    })),
+  }),
+  BackgroundSettings: record(settings),
+  Background: record({
+    ...settings,
+    bytesPerS: number,
+    spentBytes: integer,
+    waiting: integer,
+    p99Ms: orNull(number),
+  }),
+  Plan: record({
+    epoch: described(integer, "The epoch of the ring for which the change was planned."),
+    members: integer,
+    moves: list(record({ partition: integer, from: orNull(string), to: string })),
+    bytes: number,
+    estimateMs: number,
+    violations: described(list(string), "Problems after the change, and reasons why it is impossible now."),
+  }),
+  Changed: record({ epoch: integer }, { partitions: integer, members: list(record(member)) }),
+  Restored: record({ restored: integer }),
+  Traces: described(list(list(span)), "The steps of each request. The one without a parent is the request."),
+} satisfies Readonly<Record<string, Schema>>;
 
 const ABOUT =
   "Read and write keys, and see and change a denamo cluster. Every node answers all requests. A cluster " +
@@ -18,8 +208,6 @@ export function openApi(routes: readonly Route[], version: string): Schema {
   };
 }
 
-const TEXT: Schema = { type: "string" };
-
 function operationOf(
   { isPublic, summary, description, path, item, query = {}, headers = {}, body, answers }: Route,
 ): Schema {
@@ -28,14 +216,16 @@ function operationOf(
     { name, in: "query", description, schema, required: isRequired }
   ));
   const ofHeaders = Object.entries(headers).map(([name, description]) => (
-    { name, in: "header", description, schema: TEXT }
+    { name, in: "header", description, schema: string }
   ));
   return {
     summary,
     ...(description !== undefined && { description }),
     ...(!isPublic && { security: [{}, { user: [] }] }),
     parameters: [
-      ...(name === undefined ? [] : [{ name, in: "path", description: item, schema: TEXT, required: true }]),
+      ...(name === undefined
+        ? []
+        : [{ name, in: "path", description: item, schema: string, required: true }]),
       ...ofQuery,
       ...ofHeaders,
     ],
@@ -50,11 +240,9 @@ function operationOf(
   };
 }
 
-function contentOf({ description, content, headers }: Content): Schema {
-  const types = Object.entries(content ?? {}).map(([type, schema]) => [type, { schema }]);
-  const named = Object.entries(headers ?? {}).map((
-    [name, description],
-  ) => [name, { description, schema: TEXT }]);
+function contentOf({ description, content = {}, headers = {} }: Content): Schema {
+  const types = Object.entries(content).map(([type, schema]) => [type, { schema }]);
+  const named = Object.entries(headers).map(([name, text]) => [name, { description: text, schema: string }]);
   return {
     description,
     ...(types.length > 0 && { content: Object.fromEntries(types) }),

@@ -1,5 +1,5 @@
 /**
- * Reads the path and the query of a request. One description of a parameter both reads it and documents it.
+ * Reads the path and the query of a request. A parameter is defined once, and the OpenAPI document uses its definition.
  *
  * Keys are bytes, so a path is never decoded or normalised as a whole. Otherwise `a%2Fb` could become the path `a/b`,
  * and `%FF` could become the character U+FFFD.
@@ -8,7 +8,7 @@
 import { decodeUtf8Strict } from "../../actors/runtime/bytes.ts";
 import { didYouMean } from "../client/suggest.ts";
 import { refusal } from "./message.ts";
-import type { Schema } from "./schemas.ts";
+import type { Schema } from "./openapi.ts";
 
 export interface Parameter<T> {
   readonly description: string;
@@ -76,11 +76,7 @@ export function required<T>(parameter: Parameter<T>): Parameter<T> & { readonly 
   return { ...parameter, isRequired: true };
 }
 
-/**
- * Read a query, in which `+` stands for a space.
- *
- * @throws {HttpError} that names the parameter, if one is unknown, missing, not allowed, or there twice
- */
+/** Read a query, in which `+` stands for a space. @throws {HttpError} that names the parameter that is not valid */
 export function readQuery<P extends Parameters>(query: string, known: P): ValuesOf<P> {
   const values: Record<string, unknown> = {};
   for (const part of query === "" ? [] : query.split("&")) {
@@ -91,7 +87,7 @@ export function readQuery<P extends Parameters>(query: string, known: P): Values
       const allowed = names.length === 0 ? "this path has none" : `expected ${names.join(", ")}`;
       throw refusal("bad-request", `unknown parameter ${name}${didYouMean(name!, names) || `; ${allowed}`}`);
     }
-    if (Object.hasOwn(values, name!)) throw refusal("bad-request", `the parameter ${name} is there twice`);
+    if (Object.hasOwn(values, name!)) throw refusal("bad-request", `the parameter ${name} is given twice`);
     const decoded = percentDecode(encoded!.replaceAll("+", " "));
     const value = decoded === null ? undefined : parameter.read(decoded);
     if (value === undefined) {
@@ -108,8 +104,7 @@ export function readQuery<P extends Parameters>(query: string, known: P): Values
 }
 
 /**
- * Split a target at its first `?`. A proxy may send a whole URL: then its scheme and its host are left out.
- *
+ * Split the target of a request into path and query. A proxy may send a whole URL: its scheme and host are left out.
  * Browsers shorten a path that ends with `.` or `..`. So `/v1/keys/?key=.` also means `/v1/keys/.`.
  */
 export function splitTarget(target: string): { readonly path: string; readonly query: string } {
@@ -119,18 +114,7 @@ export function splitTarget(target: string): { readonly path: string; readonly q
   return at < 0 ? { path: local, query: "" } : { path: local.slice(0, at), query: local.slice(at + 1) };
 }
 
-/**
- * Decode percent-encoded text. Returns null if it is not valid.
- *
- * @example
- * ```ts
- * import { percentDecode } from "./parameters.ts";
- * import { assertEquals } from "@std/assert";
- *
- * assertEquals(percentDecode("a%2Fb%ff"), Uint8Array.of(97, 47, 98, 255));
- * assertEquals(percentDecode("100%"), null);
- * ```
- */
+/** Decode percent-encoded text. Returns null if it is not valid. */
 export function percentDecode(text: string): Uint8Array | null {
   const bytes = new Uint8Array(text.length);
   let sizeBytes = 0;

@@ -11,7 +11,7 @@ const KNOWN = {
   node: required(text(/^n\d$/, "n and a digit", "")),
 };
 
-Deno.test("the query of a request is read, and wrong parameters are refused by name", () => {
+Deno.test("the query of an HTTP request is read, and the error for a wrong parameter names it", () => {
   assertEquals(readQuery("node=n1&r=16&strict=false&prefix=%FF+a", KNOWN), {
     node: "n1",
     r: 16,
@@ -27,14 +27,14 @@ Deno.test("the query of a request is read, and wrong parameters are refused by n
       ["node=n1&r=%zz", "r = %zz: expected"],
       ["node=n1&strict", "strict = : expected true or false"],
       ["node=n1&prefix=abcd", "prefix = abcd: expected at most 3 bytes"],
-      ["node=n1&node=n2", "the parameter node is there twice"],
+      ["node=n1&node=n2", "the parameter node is given twice"],
       ["nod=n1", "unknown parameter nod; did you mean node?"],
       ["__proto__=1", "unknown parameter __proto__; expected r, strict, prefix, node"],
     ] as const
   ) assertThrows(() => readQuery(query, KNOWN), HttpError, problem);
 });
 
-Deno.test("a target is split at the first question mark, and the path is not decoded", () => {
+Deno.test("the target of an HTTP request is split at the first question mark, and the path is not decoded", () => {
   assertEquals(splitTarget("/v1/keys/a%2Fb/../c?x=%3F?"), { path: "/v1/keys/a%2Fb/../c", query: "x=%3F?" });
   assertEquals(splitTarget("/"), { path: "/", query: "" });
   assertEquals(splitTarget("http://proxy:8080/a?b"), { path: "/a", query: "b" });
@@ -42,10 +42,10 @@ Deno.test("a target is split at the first question mark, and the path is not dec
   assertEquals(splitTarget("/v1/keys/?key=a+%2F"), { path: "/v1/keys/a%20%2F", query: "" });
 });
 
-Deno.test("percent-encoded bytes are decoded to the same bytes, and other texts are refused", () => {
+Deno.test("decoding percent-encoded bytes returns the original bytes, and invalid texts are refused", () => {
   fc.assert(fc.property(fc.uint8Array(), (bytes) => {
     assertEquals(percentDecode(percentEncode(bytes)), bytes);
   }));
   for (const text of ["%", "%4", "%4x", "a%", "%%41", "ä", "\u0100"]) assertEquals(percentDecode(text), null);
-  assertEquals(percentDecode("a+b"), new TextEncoder().encode("a+b"));
+  assertEquals(percentDecode("a+b%ff"), Uint8Array.of(97, 43, 98, 255));
 });

@@ -4,7 +4,7 @@ import type { User } from "../../actors/access/users.ts";
 import { didYouMean } from "../client/suggest.ts";
 import { type HttpAnswer, type HttpRequest, refusal } from "./message.ts";
 import type { Parameters, ValuesOf } from "./parameters.ts";
-import type { Schema } from "./schemas.ts";
+import type { Schema } from "./openapi.ts";
 
 export interface Call<P extends Parameters> {
   readonly request: HttpRequest;
@@ -25,7 +25,7 @@ export interface Content {
 }
 
 interface Description<P extends Parameters> {
-  /** Everyone who can reach the port may use the route. Otherwise, `admission.ts` decides who may. */
+  /** Whether everyone who can reach the port may use the route. If absent, `admission.ts` decides who may. */
   readonly isPublic?: true;
   readonly summary: string;
   readonly description?: string;
@@ -45,7 +45,7 @@ export interface Route extends Description<Parameters> {
   readonly path: string;
 }
 
-/** `place`: the method and the path, whose last part may be a name in braces. `GET` also answers `HEAD`. */
+/** Make a route. `place` is its method and path, such as `GET /v1/keys/{key}`. A `GET` route also answers `HEAD`. */
 export function route<const P extends Parameters>(
   place: `${"GET" | "PUT" | "POST" | "DELETE"} /${string}`,
   description: Description<P>,
@@ -56,9 +56,9 @@ export function route<const P extends Parameters>(
 
 export class Routes {
   readonly #all: readonly Route[];
-  /** The routes of each path, which is cut off before a brace. */
+  /** The routes by their paths. A path such as `/v1/keys/{key}` is stored as `/v1/keys/`. */
   readonly #byPath: ReadonlyMap<string, readonly Route[]>;
-  /** The paths that were cut off. */
+  /** The beginnings of all paths with a parameter, such as `/v1/keys/`. */
   readonly #beginnings: readonly string[];
 
   constructor(all: readonly Route[]) {
@@ -74,7 +74,7 @@ export class Routes {
     if (item.includes("/")) throw refusal("not-found", `after ${beginning}, write each / as %2F`);
     const routes = this.#byPath.get(beginning);
     if (routes === undefined) {
-      // Comparing a path of any length with the known paths could take a second.
+      // The search for similar paths could take a second for a very long path.
       const short = path.slice(0, 100);
       const help = didYouMean(short, this.#all.map((one) => one.path));
       throw refusal("not-found", `there is no ${short}${help || "; /v1/openapi.json describes all paths"}`);

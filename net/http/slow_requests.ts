@@ -8,20 +8,20 @@ import { Client } from "../client/client.ts";
 import { DenamoError } from "../client/errors.ts";
 import { json } from "./message.ts";
 import { type Route, route } from "./route.ts";
-import { answerOf } from "./schemas.ts";
+import { answerOf } from "./openapi.ts";
 
 /** How many requests are remembered, and for how long. */
 const MOST = 10, MEMORY_MS = 600_000;
-/** After the last question, requests are traced for this long. */
+/** How long requests are traced after somebody has asked for the slowest requests. */
 const WANTED_MS = 30_000;
-/** Nodes remember only the latest steps, so only this many requests a second are traced. */
+/** How many requests to trace in a second. With more requests, nodes would drop steps before they are collected. */
 const PER_SECOND = 10;
-/** Replicas may answer after the request has ended, so steps are collected only after this time. */
+/** How long after a request its steps are collected. Some replicas answer only after the request has ended. */
 const LATE_MS = 200;
 const ASK = { timeoutMs: 2_000 };
 
 interface Slow {
-  /** The step that lasted as long as the request. */
+  /** The step that contains all other steps of the request. */
   readonly whole: Span;
   readonly endedAt: number;
   /** The steps of all nodes; null until they are collected. */
@@ -31,9 +31,9 @@ interface Slow {
 export class SlowRequests {
   #slowest: readonly Slow[] = [];
   #wantedUntil = -Infinity;
-  /** The node sends traces to a collector. Then its settings decide which requests are traced. */
+  /** Whether the node sends traces to a tool such as Jaeger. Then its settings decide which requests are traced. */
   readonly #isExporting: boolean;
-  /** Requests since the last call of {@link SlowRequests.adjust}. */
+  /** How many requests were traced since the last call of {@link SlowRequests.adjust}. */
   #traced = 0;
 
   constructor(
@@ -52,7 +52,7 @@ export class SlowRequests {
     });
   }
 
-  /** Trace more or fewer requests. Called once a second. */
+  /** Change the share of requests that are traced, to get {@link PER_SECOND}. Called once a second. */
   adjust(): void {
     const { tracer, environment: { clock } } = this.context;
     if (this.#isExporting) return;
@@ -85,7 +85,7 @@ export class SlowRequests {
       .slice(0, MOST);
   }
 
-  /** Ask all members for their steps of these requests. */
+  /** Ask all members which steps they took for the given requests. */
   async #collect(requests: readonly Slow[]): Promise<void> {
     const { environment, ref, self, tracer } = this.context;
     const { members } = await ref<OperatorProtocol>("operator").ask("clusterState", {}, ASK);
@@ -96,7 +96,7 @@ export class SlowRequests {
         await using client = await Client.connect(address, { environment, discover: false });
         return await Promise.all(ids.map((id) => client.admin("trace", { id }, ASK)));
       } catch (error) {
-        if (error instanceof DenamoError) return []; // the steps of this member are missing
+        if (error instanceof DenamoError) return []; // the result then lacks the steps of this member
         throw error;
       }
     }));

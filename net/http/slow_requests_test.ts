@@ -34,7 +34,7 @@ Deno.test("the ten slowest requests are listed, and requests are traced only whi
   assertEquals(await request(5), false);
 });
 
-Deno.test("with thousands of requests a second, only about ten of them are traced", async () => {
+Deno.test("with thousands of requests a second, only about ten per second are traced", async () => {
   const { clock, slow, tracer } = begin();
   await slow.list();
   for (let second = 0; second < 5; second++) {
@@ -50,7 +50,7 @@ Deno.test("with thousands of requests a second, only about ten of them are trace
   }
 });
 
-Deno.test("a node that sends traces to a collector traces the requests that its settings choose", async () => {
+Deno.test("a node that sends traces to a collector traces the requests that its settings select", async () => {
   const sent: string[] = [];
   const { request, slow, tracer } = begin(({ name }) => void sent.push(name));
   await slow.list();

@@ -13,15 +13,15 @@ import type { Attribute, Span, TraceExportStatus, Tracer } from "../../actors/ru
 /** The address where Jaeger and OpenTelemetry's collector take traces by default. */
 export const JAEGER = "http://localhost:4318/v1/traces";
 
-/** Spans are sent together, once in this time. */
+/** How long the exporter collects spans before it sends them together, in one request. */
 const PERIOD_MS = 1_000;
-/** How many spans may wait. Further ones are dropped. */
+/** The most spans that may wait to be sent. Further spans are dropped. */
 const MOST_WAITING = 10_000;
 /** The time limits for sending spans, and for sending the last spans when the node stops. */
 const TIMEOUT_MS = 5_000, LAST_TIMEOUT_MS = 1_000;
 
 export interface TraceExportOptions {
-  /** `http://HOST[:PORT]/PATH` */
+  /** The collector's address: `http://HOST[:PORT]/PATH`. */
   readonly endpoint: string;
   readonly tracer: Tracer;
   /** The network without encryption, because the collector does not know the cluster's secret. */
@@ -31,7 +31,6 @@ export interface TraceExportOptions {
 }
 
 export class TraceExport {
-  readonly #options: TraceExportOptions;
   readonly #url: URL;
   #waiting: Span[] = [];
   /** Null if no spans wait and none are being sent. */
@@ -39,9 +38,7 @@ export class TraceExport {
   #exported = 0;
   #dropped = 0;
 
-  /** @throws {RangeError} when the endpoint is not an HTTP address */
-  constructor(options: TraceExportOptions) {
-    this.#options = options;
+  constructor(readonly options: TraceExportOptions) {
     this.#url = endpointOf(options.endpoint);
     options.tracer.onSpan = (span) => this.#take(span);
   }
@@ -50,9 +47,9 @@ export class TraceExport {
     return { exported: this.#exported, dropped: this.#dropped };
   }
 
-  /** Send the waiting spans before the node stops. */
+  /** Take no more spans, and send the waiting ones. Called when the node stops. */
   async close(): Promise<void> {
-    this.#options.tracer.onSpan = null;
+    this.options.tracer.onSpan = null;
     this.#timer?.cancel();
     if (this.#waiting.length > 0) await this.#send(LAST_TIMEOUT_MS);
   }
@@ -67,7 +64,7 @@ export class TraceExport {
   }
 
   #plan(): void {
-    this.#timer ??= this.#options.clock.after(PERIOD_MS, () => void this.#send());
+    this.#timer ??= this.options.clock.after(PERIOD_MS, () => void this.#send());
   }
 
   async #send(timeoutMs = TIMEOUT_MS): Promise<void> {
@@ -79,14 +76,14 @@ export class TraceExport {
     } catch (error) {
       this.#dropped += spans.length;
       const why = error instanceof Error ? error.message : String(error);
-      this.#options.log.warn("traces cannot be sent", { to: this.#url.href, why });
+      this.options.log.warn("traces cannot be sent", { to: this.#url.href, why });
     }
     this.#timer = null;
     if (this.#waiting.length > 0) this.#plan();
   }
 
   async #post(json: string, timeoutMs: number): Promise<void> {
-    const { network, clock } = this.#options;
+    const { network, clock } = this.options;
     const { hostname, port, host, pathname, search } = this.#url;
     const endpoint = { host: hostname.replace(/^\[|\]$/g, ""), port: Number(port || 80) };
     const connection = await network.connect(endpoint, timeoutMs);
@@ -103,8 +100,8 @@ export class TraceExport {
       await writeAll(connection, encodeUtf8(`${head.join("\r\n")}\r\n\r\n`));
       await writeAll(connection, body);
       const [, status] = /^HTTP\/1\.\d (\d{3})/.exec(await readLine(connection)) ?? [];
-      if (status === undefined) throw new Error("this is not an HTTP server");
-      if (!status.startsWith("2")) throw new Error(`the collector answered ${status}`);
+      if (status === undefined) throw new Error("the collector does not speak HTTP");
+      if (!status.startsWith("2")) throw new Error(`the collector answered with the HTTP status ${status}`);
     } finally {
       timer.cancel();
       connection.close();
@@ -112,10 +109,10 @@ export class TraceExport {
   }
 }
 
-/** @throws {RangeError} when it is not an HTTP address */
+/** Parse the collector's address. @throws {RangeError} if it is not an HTTP address */
 export function endpointOf(endpoint: string): URL {
   if (URL.canParse(endpoint) && new URL(endpoint).protocol === "http:") return new URL(endpoint);
-  throw new RangeError(`tracing.endpoint: ${endpoint} is not http://HOST:PORT/PATH`);
+  throw new RangeError(`tracing.endpoint: expected http://HOST:PORT/PATH, got ${endpoint}`);
 }
 
 async function writeAll(connection: Connection, bytes: Uint8Array): Promise<void> {
@@ -135,9 +132,9 @@ async function readLine(connection: Connection): Promise<string> {
 
 /** Kinds of spans in OTLP: a step within a process, and the handling of a request from outside. */
 const INTERNAL = 1, SERVER = 2;
-/** Spans with these names begin with a message from a client or from another node. */
+/** The names of the spans that measure how a request from a client or from another node is handled. */
 const REQUESTS: ReadonlySet<string> = new Set(["read", "write", "read the replica", "write the replica"]);
-/** The status code of a step that failed, in OTLP. */
+/** The OTLP status code of a span whose step failed. */
 const ERROR = 2;
 
 /** Encode the spans of one node as an OTLP `ExportTraceServiceRequest`. */
@@ -177,7 +174,7 @@ function valueOf(value: Attribute): unknown {
   return { arrayValue: { values: value.map(valueOf) } };
 }
 
-/** The result is a text, because a JavaScript number has too few digits. */
+/** Convert milliseconds to nanoseconds. The result is text, because a JavaScript number would round it. */
 function nanoseconds(ms: number): string {
   return String(BigInt(Math.round(ms * 1_000)) * 1_000n);
 }

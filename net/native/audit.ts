@@ -1,8 +1,4 @@
-/**
- * Logs what administrators did and what users were forbidden to do. Each line has the field `audit`.
- *
- * @module
- */
+/** Logs what administrators did and what users were forbidden to do. Each line has the field `audit`. */
 
 import type { Log, LogFields } from "../../actors/runtime/environment.ts";
 import type { OperatorProtocol } from "../../actors/operator/protocol.ts";
@@ -10,18 +6,17 @@ import type { Kind } from "../../actors/runtime/protocol.ts";
 import { ADMIN_REQUESTS } from "../wire/messages/admin.ts";
 import type { AdminReply } from "../wire/messages/control.ts";
 
-/** The fields of a request that are logged. The other fields may be secret, or do not matter. */
+/** The fields of a request that are logged. Other fields may contain secrets, or are of no use in a log. */
 const TOLD = ["known", "old", "id", "alive", "replaces", "directory", "set", "name", "rights"];
 
-/** The sender of a request to the operator. */
 interface Administrator {
   /** The sender's host, without a port. */
   readonly remote: string;
-  /** The name of the user. Absent if the sender did not log in: it knows the secret, or is on this machine. */
+  /** The user's name. Absent if the sender need not log in: it knows the cluster's secret, or is on this machine. */
   readonly user?: string;
 }
 
-/** Log a request to the operator, and its outcome. If the request changes nothing, log it only if it is forbidden. */
+/** Log an administrative request and its outcome. A request that only reads is logged only if it was forbidden. */
 export function audit(
   log: Log,
   who: Administrator,
@@ -33,7 +28,7 @@ export function audit(
   const outcome = outcomeOf(reply);
   const isQuestion = !ADMIN_REQUESTS[kind].isChange || kind === "background" && request.set === null;
   if (isQuestion && outcome !== "forbidden") return;
-  // Leave out the details of forbidden requests. Then repeated ones give equal lines, and the log only counts them.
+  // The log writes repeated lines only once and counts them. So leave out the details, which differ.
   const details = outcome === "forbidden"
     ? []
     : Object.entries(request).filter(([name]) => TOLD.includes(name));
@@ -41,11 +36,10 @@ export function audit(
   if (kind === "changeUser" && request.rights === null) {
     details.push(["change", request.password === null ? "removed" : "new password"]);
   }
-  const audit = outcome === "forbidden" ? "refusal" : "action"; // repeated refusals are only counted in the log
+  const audit = outcome === "forbidden" ? "refusal" : "action"; // the log writes repeated refusals only once
   log.info(`administration: ${kind}`, { audit, ...who, ...Object.fromEntries(details), outcome });
 }
 
-/** Returns `ok`, or the code of the refusal. */
 function outcomeOf(reply: AdminReply): string {
   if (!reply.ok) return reply.code;
   const { ok = true, code } = reply.reply as { readonly ok?: boolean; readonly code?: string };

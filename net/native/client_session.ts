@@ -1,8 +1,4 @@
-/**
- * The connection of one client. Its requests become messages to the coordinator, and the answers are sent back.
- *
- * @module
- */
+/** The connection of one client. Its requests become messages to the coordinator, and the answers are sent back. */
 
 import type { Role, User } from "../../actors/access/users.ts";
 import type {
@@ -19,69 +15,40 @@ import { crc32c } from "../../actors/runtime/crc32c.ts";
 import type { Timer } from "../../actors/runtime/environment.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import { Recent } from "../../actors/runtime/recent.ts";
-import type { Address, Protocol, Ref, TellResult } from "../../actors/runtime/protocol.ts";
+import type { Protocol, Ref } from "../../actors/runtime/protocol.ts";
 import type { Channel } from "../wire/channel.ts";
-import { deadlineOf, writeOutcome } from "../wire/codec.ts";
-import type { ContextSeal } from "./context_seal.ts";
+import { writeOutcome } from "../wire/codec.ts";
+import type { Connections } from "./connections.ts";
 import { type Frame, WireError } from "../wire/frame.ts";
 import { ADMIN, ADMIN_REPLY, type AdminReply } from "../wire/messages/control.ts";
 import { PING, PONG } from "../wire/messages/handshake.ts";
 import { definitely } from "../client/errors.ts";
 import { askOperator } from "../operator_requests.ts";
-import type { RequestFigures } from "../request_figures.ts";
 import { askLead, refusalOf, sealedItems } from "../requests.ts";
 import { validateValue } from "../client/validate.ts";
 import { readMessage } from "../wire/messages/message.ts";
 import { GET, PUT, type PutBody } from "../wire/messages/requests.ts";
-import type { Ticket, Tickets } from "../../actors/requests/tickets.ts";
-import { InFlight } from "../wire/in_flight.ts";
-import { Window } from "../wire/window.ts";
+import type { Ticket } from "../../actors/requests/tickets.ts";
+import { InFlight, Window } from "../wire/window.ts";
 
 /** While the node reads no requests from a client, it sends the client a pong this often, to show that it is alive. */
 const ALIVE_MS = 50;
 
-/** The parts of `Connections` (`connections.ts`) that a session uses. */
-export interface SessionOwner {
-  /** The address to which the coordinator sends its answers. */
-  readonly address: Address;
-  /** The requests that are not answered yet. */
-  readonly tickets: Tickets;
-  /** Seals the contexts that clients get, and checks the contexts that they send back. */
-  readonly seal: ContextSeal;
-  /** Counts the requests, for the metrics. */
-  readonly figures: RequestFigures;
-  /** Whether the node is stopping, so that it takes no more requests. */
-  readonly isDraining: boolean;
-  /** Returns false if a user was changed or removed after logging in. */
-  isCurrent(user: User): boolean;
-  /** Send this node's report about itself to all clients, if it has changed. */
-  tellAbout(): void;
-}
-
-/** The parts of the listener's context that a session uses. */
-type SessionContext = Pick<ActorContext<Protocol>, "environment" | "log" | "tracer" | "ref" | "crash">;
-
-/** The connection of one client, after the handshake. */
 export class ClientSession {
-  /** The user who has logged in. Null if the client did not have to log in: then it may do everything. */
+  /** The user who has logged in. Null if the client need not log in: such a client may do everything. */
   readonly user: User | null;
-  readonly #channel: Channel;
-  readonly #context: SessionContext;
-  readonly #owner: SessionOwner;
   readonly #coordinator: Ref<CoordinatorProtocol>;
   readonly #inFlight = new InFlight();
   readonly #window = new Window();
-  /**
-   * Maps the number of each recent write to the time left in its frame. If another frame has the same number and the
-   * same time left, it is a repeated one.
-   */
+  /** Maps the request number of each recent write to its time limit, to recognize a frame that arrives twice. */
   readonly #puts = new Recent<number, number>(LIMITS.requestsPerConnection);
   #wake: (() => void) | null = null;
 
-  constructor(channel: Channel, context: SessionContext, owner: SessionOwner) {
-    this.#channel = channel;
-    this.#context = context;
-    this.#owner = owner;
+  constructor(
+    readonly channel: Channel,
+    readonly context: Pick<ActorContext<Protocol>, "environment" | "log" | "tracer" | "ref" | "crash">,
+    readonly owner: Connections,
+  ) {
     this.#coordinator = context.ref<CoordinatorProtocol>("coordinator");
     this.user = channel.user as User | undefined ?? null;
   }
@@ -100,16 +67,13 @@ export class ClientSession {
         return this.#onAdmin(frame);
       case PING.number:
         readMessage(PING, frame);
-        return void this.#channel.send(PONG, { number: frame.number }, null);
+        return void this.channel.send(PONG, { number: frame.number }, null);
       default:
-        throw new WireError("unexpected-message", `number ${frame.message} from a client`);
+        throw new WireError("unexpected-message", `clients may not send message number ${frame.message}`);
     }
   }
 
-  /**
-   * Returns null if the session can take another request. Returns a promise if the client has too many requests under
-   * way, or does not read its answers. It resolves when the session can take the next request.
-   */
+  /** If the session can take no more requests now, returns a promise that resolves when it can. */
   pause(): Promise<void> | null {
     return this.#full() ? this.#untilRoom() : null;
   }
@@ -119,7 +83,6 @@ export class ClientSession {
     this.#wake?.();
   }
 
-  /** Send the client the outcome of a request. */
   answer({ number, sizeBytes, isWrite }: Ticket, outcome: GetOutcome | PutOutcome): void {
     this.#inFlight.end(sizeBytes, bytesOf(outcome));
     this.#reply(number, isWrite, outcome);
@@ -127,13 +90,13 @@ export class ClientSession {
   }
 
   #full(): boolean {
-    return this.#inFlight.isFull(this.#window.size, this.#channel.queuedBytes);
+    return this.#inFlight.isFull(this.#window.size, this.channel.queuedBytes);
   }
 
   async #untilRoom(): Promise<void> {
     const timer = this.#sayAlive();
-    while (this.#full() && this.#channel.closed === null) {
-      if (this.#channel.queuedBytes >= LIMITS.clientOutputBytes) await this.#channel.flushed();
+    while (this.#full() && this.channel.closed === null) {
+      if (this.channel.queuedBytes >= LIMITS.clientOutputBytes) await this.channel.flushed();
       else await new Promise<void>((resolve) => this.#wake = resolve);
     }
     timer.cancel();
@@ -142,9 +105,9 @@ export class ClientSession {
 
   /** Send pongs until the timer is cancelled. A paused session cannot answer pings, because it does not read them. */
   #sayAlive(): Timer {
-    const { clock } = this.#context.environment;
+    const { clock } = this.context.environment;
     const say = () => {
-      if (this.#channel.queuedBytes === 0) this.#channel.send(PONG, { number: 0 }, null);
+      if (this.channel.queuedBytes === 0) this.channel.send(PONG, { number: 0 }, null);
       timer = clock.after(ALIVE_MS, say);
     };
     let timer = clock.after(ALIVE_MS, say);
@@ -152,54 +115,53 @@ export class ClientSession {
   }
 
   #onGet(frame: Frame): void {
-    const { number, remainingMs, trace = this.#context.tracer.begin() } = frame;
-    const { key, ...terms } = readMessage(GET, frame);
+    const { number, deadline, trace = this.context.tracer.begin() } = frame;
+    const { key, r, sloppy } = readMessage(GET, frame);
     const refusal = this.#refusalOf(key, "read");
     if (refusal) return this.#reply(number, false, refusal);
-    const deadline = deadlineOf(remainingMs, this.#channel.sentAt);
     const ticket = this.#open(number, deadline, key.length, false);
-    const request = { origin: this.#owner.address, ticket, key, ...terms, deadline };
-    this.#check(
-      ticket,
-      number,
-      key.length,
-      false,
-      this.#coordinator.tell("get", trace ? { ...request, trace } : request),
+    const request = { origin: this.owner.address, ticket, key, r, deadline };
+    const isPlain = sloppy === undefined && trace === undefined;
+    const result = this.#coordinator.tell(
+      "get",
+      isPlain ? request : { ...request, ...(sloppy !== undefined && { sloppy }), ...(trace && { trace }) },
     );
+    if (result !== "sent") this.owner.tickets.refuse(ticket, result);
   }
 
   #onPut(frame: Frame): void {
-    const { number, remainingMs, trace = this.#context.tracer.begin() } = frame;
+    const { number, remainingMs, deadline, trace = this.context.tracer.begin() } = frame;
     const body = readMessage(PUT, frame);
     const { key, value, context } = body;
-    // Ignore a repeated frame. The outcome of the first one may have been sent already, and must not change.
+    // The same frame has arrived before. Ignore it, because this write is already under way or answered.
     if (this.#puts.get(number) === remainingMs) return;
     this.#puts.set(number, remainingMs);
-    const opened = context && this.#owner.seal.open(context);
+    const opened = context && this.owner.seal.open(context);
     const refusal = this.#refusalOf(key, "write") ?? checkValue(value, body.crc32c) ??
       (context && !opened
         ? definitely("bad-context", "the context is damaged, or does not come from this cluster")
         : null);
     if (refusal) return this.#reply(number, true, refusal);
-    const deadline = deadlineOf(remainingMs, this.#channel.sentAt);
+    if (body.adds) return this.#onIncrement(number, deadline, body);
     const sizeBytes = key.length + (value?.length ?? 0) + (context?.length ?? 0);
     const ticket = this.#open(number, deadline, sizeBytes, true);
-    if (body.adds) return this.#onIncrement(number, deadline, body);
-    // Ignore the flags `forwarded` and `fallback` of a client: only coordinators may forward a write.
-    const sent = { context: opened, forwarded: false, fallback: false };
-    const request = { ...body, ...sent, origin: this.#owner.address, ticket, deadline };
-    this.#check(
+    const request = {
+      ...body,
+      context: opened,
+      // Clients may not set `forwarded` and `fallback`: only coordinators forward writes.
+      forwarded: false,
+      fallback: false,
+      origin: this.owner.address,
       ticket,
-      number,
-      sizeBytes,
-      true,
-      this.#coordinator.tell("put", trace ? { ...request, trace } : request),
-    );
+      deadline,
+    };
+    const result = this.#coordinator.tell("put", trace ? { ...request, trace } : request);
+    if (result !== "sent") this.owner.tickets.refuse(ticket, result);
   }
 
-  /** The lead of the key makes the increment, so that two clients get the same number only if nodes are cut off. */
+  /** Send an increment to the actor `lead`, so that one node makes all increments of a key, one after the other. */
   #onIncrement(number: number, deadline: number, { key, value }: PutBody): void {
-    const { clock } = this.#context.environment;
+    const { clock } = this.context.environment;
     const timeoutMs = deadline - clock.now();
     const change = {
       kind: "increment",
@@ -207,7 +169,7 @@ export class ClientSession {
       isWhole: false,
     } as const;
     this.#inFlight.begin(0);
-    const lead = this.#context.ref<LeadProtocol>("lead");
+    const lead = this.context.ref<LeadProtocol>("lead");
     void askLead(lead, { key, change, timeoutMs }).then((outcome) => {
       this.#inFlight.end(0);
       if (!outcome.ok) this.#reply(number, true, outcome);
@@ -217,83 +179,67 @@ export class ClientSession {
         this.#reply(number, true, { ok: true, values: [sum], context });
       }
       this.#wake?.();
-    }).catch(this.#context.crash);
+    }).catch(this.context.crash);
   }
 
   #open(number: number, deadline: number, sizeBytes: number, isWrite: boolean): number {
     this.#inFlight.begin(sizeBytes);
-    return this.#owner.tickets.open({ waiter: this, number, deadline, sizeBytes, isWrite });
+    return this.owner.tickets.open({ waiter: this, number, deadline, sizeBytes, isWrite });
   }
 
-  /** If the coordinator did not accept a request, refuse it. The request has then certainly changed nothing. */
-  #check(ticket: number, number: number, sizeBytes: number, isWrite: boolean, result: TellResult): void {
-    if (result === "sent") return;
-    this.#owner.tickets.cancel(ticket);
-    this.#inFlight.end(sizeBytes);
-    this.#reply(
-      number,
-      isWrite,
-      result === "overloaded"
-        ? definitely("overloaded", "this node has too many requests; try again")
-        : definitely("unavailable", "the coordinator of this node is restarting; try again"),
-    );
-  }
-
-  /** Returns why a request is refused; null if it may begin. */
   #refusalOf(key: Uint8Array, role: Role): Failure | null {
-    if (this.#owner.isDraining) return definitely("stopping", "this node is stopping");
+    if (this.owner.isDraining) return definitely("stopping", "this node is stopping");
     return refusalOf(this.user, role, key);
   }
 
   #reply(number: number, isWrite: boolean, outcome: GetOutcome | PutOutcome): void {
-    const { writer } = this.#channel;
-    this.#owner.figures.count(isWrite, outcome);
-    if (this.#channel.closed !== null) return;
+    const { writer } = this.channel;
+    this.owner.figures.count(isWrite, outcome);
+    if (this.channel.closed !== null) return;
     if (outcome.ok) {
-      const context = this.#owner.seal.close(outcome.context);
+      const context = this.owner.seal.close(outcome.context);
       if (context !== outcome.context) outcome = { ...outcome, context };
     }
     const reads = outcome.ok && "values" in outcome;
-    if (reads && this.#channel.queuedBytes > LIMITS.clientOutputMaxBytes) {
+    if (reads && this.channel.queuedBytes > LIMITS.clientOutputMaxBytes) {
       outcome = definitely("overloaded", "this client does not read its answers");
     }
     if (!writeOutcome(writer, { ticket: number, outcome })) {
       const message = `the values do not fit a message of ${LIMITS.messageBytes} bytes`;
       writeOutcome(writer, { ticket: number, outcome: definitely("too-large", message) });
     }
-    this.#window.onAnswer(); // the client counts refusals as answers, too
-    this.#channel.flush();
+    this.#window.onAnswer(); // also after a refusal, which the client counts as an answer
+    this.channel.flush();
   }
 
   #onAdmin(frame: Frame): void {
-    const { number, remainingMs } = frame;
+    const { number, deadline } = frame;
     const { kind, body } = readMessage(ADMIN, frame);
-    const timeoutMs = deadlineOf(remainingMs, this.#channel.sentAt) - this.#context.environment.clock.now();
+    const timeoutMs = deadline - this.context.environment.clock.now();
     this.#inFlight.begin(0);
-    const sender = { remote: this.#channel.host, user: this.user };
-    const isCurrent = (user: User) => this.#owner.isCurrent(user);
-    void askOperator(this.#context, { sender, isCurrent, kind, body, timeoutMs }).then((answer) => {
+    const sender = { remote: this.channel.host, user: this.user };
+    const isCurrent = (user: User) => this.owner.isCurrent(user);
+    void askOperator(this.context, { sender, isCurrent, kind, body, timeoutMs }).then((answer) => {
       this.#inFlight.end(0);
       const reply = kind === "items" && answer.ok
-        ? { ...answer, reply: sealedItems(answer.reply as ListedItems | Failure, this.#owner.seal) }
+        ? { ...answer, reply: sealedItems(answer.reply as ListedItems | Failure, this.owner.seal) }
         : answer;
-      // A join changes this node's report about itself. Send the new report first, so that the client knows it when it
-      // gets the answer.
-      this.#owner.tellAbout();
+      // The request may have been a join. So send the new list of members before the answer.
+      this.owner.tellAbout();
       this.#sendAdminReply(number, kind, reply);
       this.#wake?.();
-    }).catch(this.#context.crash);
+    }).catch(this.context.crash);
   }
 
   #sendAdminReply(number: number, kind: string, reply: AdminReply): void {
     const failed = (message: string): AdminReply => ({ ok: false, code: "crashed", message });
     try {
-      if (this.#channel.send(ADMIN_REPLY, { number }, reply) || this.#channel.closed !== null) return;
-      this.#channel.send(ADMIN_REPLY, { number }, failed("the answer does not fit a message"));
+      if (this.channel.send(ADMIN_REPLY, { number }, reply) || this.channel.closed !== null) return;
+      this.channel.send(ADMIN_REPLY, { number }, failed("the answer does not fit a message"));
     } catch (error) {
       // A bug in one answer must not crash the listener, which serves other clients too.
-      this.#context.log.error("an answer cannot be encoded", { kind, error });
-      this.#channel.send(ADMIN_REPLY, { number }, failed("the answer cannot be encoded"));
+      this.context.log.error("an answer cannot be encoded", { kind, error });
+      this.channel.send(ADMIN_REPLY, { number }, failed("the answer cannot be encoded"));
     }
   }
 }
@@ -304,7 +250,6 @@ function checkValue(value: Uint8Array | null, checksum: number): Failure | null 
   return definitely("bad-request", "the value does not match its CRC-32C");
 }
 
-/** Returns the total size of the values in an outcome. */
 function bytesOf(outcome: GetOutcome | PutOutcome): number {
   if (!outcome.ok || !("values" in outcome)) return 0;
   let sizeBytes = 0;

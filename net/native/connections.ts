@@ -1,11 +1,9 @@
 /**
  * The connections to a node: from the moment when they are accepted, through the handshake, until they are closed.
  *
- * Before its handshake is over, a connection gets few resources: its frames must be small, and it has little time.
- * The first bytes of other protocols (a TLS hello, a browser) look like the length of a frame far over the limit,
+ * Before its handshake is over, a connection gets few resources: its frames must be small, and its time is limited.
+ * The first bytes of other protocols, such as TLS and HTTP, look like the length of a frame far over the limit,
  * so such a connection is closed.
- *
- * @module
  */
 
 import type { User } from "../../actors/access/users.ts";
@@ -30,7 +28,7 @@ import {
   WELCOME,
 } from "../wire/messages/handshake.ts";
 import { readMessage } from "../wire/messages/message.ts";
-import { ClientSession, type SessionOwner } from "./client_session.ts";
+import { ClientSession } from "./client_session.ts";
 import { RequestFigures } from "../request_figures.ts";
 import { ContextSeal } from "./context_seal.ts";
 import {
@@ -44,75 +42,53 @@ import { Tickets } from "../../actors/requests/tickets.ts";
 
 /**
  * A client that has sent nothing for this long is idle. If the node can accept no more connections, it disconnects an
- * idle client to make room for a new one. The idle client connects again when it has a request. If this time were
- * shorter, busy clients would disconnect each other.
+ * idle client to make room for a new one. The idle client connects again when it has a request. This time is not
+ * shorter, because busy clients may also be silent for a moment between two requests.
  */
 const IDLE_CLIENT_MS = 1_000;
 
-/**
- * While a node joins a cluster, it may refuse connections from that cluster's members. Such refusals are logged only
- * after this time.
- */
+/** While a node joins a cluster, it may refuse that cluster's members. It logs this only if it lasts this long. */
 const JOINING_MS = 5_000;
 
-/** A node that has connected to this one. */
-interface ConnectedPeer {
-  readonly channel: Channel;
-  /** The facts that the peer has sent in its handshake. */
-  readonly facts: Facts;
-  /**
-   * Whether the peer was already removed from the cluster at the last `tick`. The next `tick` closes the connection.
-   */
-  isParting: boolean;
-}
-
 /** All connections that were accepted on one listening socket. */
-export class Connections implements SessionOwner {
+export class Connections {
+  /** The address to which the coordinator sends its answers. */
   readonly address: Address;
+  /** The requests that are not answered yet. */
   readonly tickets: Tickets;
   readonly seal: ContextSeal;
   readonly figures: RequestFigures;
   isDraining = false;
-  readonly #context: ActorContext<ListenerProtocol>;
-  readonly #options: ListenerOptions;
-  readonly #socket: Listener;
   readonly #codec: EnvelopeCodec;
   readonly #shaking = new Set<Channel>();
-  /** The number of refused connections that are not closed yet. Their file descriptors will be free in a moment. */
+  /** The number of connections that were refused, but not closed yet. */
   #refused = 0;
   readonly #clients = new Map<Channel, ClientSession>();
-  readonly #peers = new Map<NodeId, ConnectedPeer>();
-  /**
-   * When this node first refused a node of another cluster while it was the only member of its own. Null if it never
-   * did.
-   */
+  readonly #peers = new Map<NodeId, PeerSession>();
+  /** When this node, as the only member of its cluster, first refused a node of another cluster. */
   #courtedSince: number | null = null;
-  /** The report about this node that clients got last, as JSON. */
+  /** This node's state and the list of members, as last sent to the clients, in JSON. */
   #told = "";
 
-  constructor(context: ActorContext<ListenerProtocol>, options: ListenerOptions, socket: Listener) {
+  constructor(
+    readonly context: ActorContext<ListenerProtocol>,
+    readonly options: ListenerOptions,
+    readonly socket: Listener,
+  ) {
     const { clock, random } = context.environment;
-    this.#context = context;
-    this.#options = options;
-    this.#socket = socket;
-    this.tickets = new Tickets(random.integer(2 ** 31) * 2 ** 20);
+    this.tickets = new Tickets(random);
     this.#codec = new EnvelopeCodec(options.control, options.facts.nodeId, () => clock.now());
     this.address = context.self.address;
     this.figures = options.figures ?? new RequestFigures();
     this.seal = new ContextSeal(options.sealKeys ?? (() => []));
   }
 
-  /** Accept connections until the socket is closed. */
   acceptAll(): Promise<void> {
-    return acceptAll(
-      this.#socket,
-      this.#context,
-      (connection) => this.#serve(connection),
-      () => this.#makeRoom(),
-    );
+    const makeRoom = () => this.#makeRoom();
+    return acceptAll(this.socket, this.context, (connection) => this.#serve(connection), makeRoom);
   }
 
-  /** Send this node's report about itself to all clients, if it has changed since they got it. */
+  /** Send this node's state and the list of members to all clients, if they have changed. */
   tellAbout(): void {
     const text = JSON.stringify(this.#about());
     if (text === this.#told) return;
@@ -126,19 +102,18 @@ export class Connections implements SessionOwner {
   }
 
   #about(): About | undefined {
-    const about = this.#options.about?.();
+    const about = this.options.about?.();
     return about && this.isDraining ? { ...about, refusing: "this node is stopping" } : about;
   }
 
   /**
-   * Close one connection to make room for a new one. Closes the connection whose handshake has taken longest or, if no
-   * handshake is under way, that of an idle client. So connections that never finish their handshake can
-   * replace only each other, and not the clients. Returns false if no connection can be closed yet.
+   * Make room for a new connection: close the connection whose handshake has taken longest or, if no handshake is under
+   * way, the connection of an idle client. Returns false if no connection can be closed yet.
    */
   #makeRoom(): boolean {
     const [slowest] = this.#shaking;
     if (slowest === undefined) return this.#closeIdlest();
-    const now = this.#context.environment.clock.now();
+    const now = this.context.environment.clock.now();
     if (now - slowest.lastReadAt < LIMITS.slowHandshakeMs) return false;
     slowest.close("no handshake yet, and others wait for its file descriptor");
     this.#shaking.delete(slowest);
@@ -147,7 +122,7 @@ export class Connections implements SessionOwner {
 
   /** Close the client that has been idle for the longest time. Returns false if no client is idle. */
   #closeIdlest(): boolean {
-    let idleSince = this.#context.environment.clock.now() - IDLE_CLIENT_MS;
+    let idleSince = this.context.environment.clock.now() - IDLE_CLIENT_MS;
     let idlest: Channel | null = null;
     for (const [channel, { inFlight }] of this.#clients) {
       if (inFlight > 0 || channel.queuedBytes > 0 || channel.lastReadAt > idleSince) continue;
@@ -155,14 +130,14 @@ export class Connections implements SessionOwner {
       idlest = channel;
     }
     if (idlest === null) return false;
-    this.#context.log.info("closed an idle client to make room for a new connection");
+    this.context.log.info("closed an idle client to make room for a new connection");
     idlest.close("idle, and others wait for its place");
     this.#clients.delete(idlest);
     return true;
   }
 
   isCurrent(user: User): boolean {
-    return this.#options.isCurrent?.(user) ?? false;
+    return this.options.isCurrent?.(user) ?? false;
   }
 
   describe(): ListenerStatus {
@@ -172,13 +147,13 @@ export class Connections implements SessionOwner {
   /** Returns how many milliseconds ago something was last read from a node; infinite if the node is not connected. */
   silentMs(node: NodeId): number {
     const peer = this.#peers.get(node);
-    return peer ? this.#context.environment.clock.now() - peer.channel.lastReadAt : Infinity;
+    return peer ? this.context.environment.clock.now() - peer.channel.lastReadAt : Infinity;
   }
 
   drain(): number {
     this.isDraining = true;
     this.tellAbout();
-    this.#socket.close();
+    this.socket.close();
     let waiting = this.#inFlight();
     for (const [channel, session] of this.#clients) {
       if (session.inFlight === 0 && channel.queuedBytes > 0) waiting++;
@@ -189,26 +164,24 @@ export class Connections implements SessionOwner {
   }
 
   tick(): void {
-    const now = this.#context.environment.clock.now();
+    const now = this.context.environment.clock.now();
     this.tickets.sweep(now);
     for (const [channel, { user }] of this.#clients) {
-      if (user !== null && !this.isCurrent(user)) {
-        channel.close("this user was changed or removed");
-      }
+      if (user !== null && !this.isCurrent(user)) channel.close("this user was changed or removed");
       if (now - channel.lastReadAt > LIMITS.idleMs) channel.close("idle");
     }
     for (const peer of this.#peers.values()) {
       const { channel, facts, isParting } = peer;
       if (now - channel.lastReadAt > LIMITS.peerSilentMs) channel.close("silent");
-      const refused = validatePeer(facts, this.#options.facts);
-      // A removed peer is disconnected only at the second tick, so that requests under way can end before that.
+      const refused = validatePeer(facts, this.options.facts);
+      // Disconnect a peer only at the second tick after its removal, so that its requests can end first.
       peer.isParting = refused?.code === "removed";
       if (refused && (isParting || !peer.isParting)) channel.close(refused.message);
     }
   }
 
   close(reason: string): void {
-    this.#socket.close();
+    this.socket.close();
     for (const channel of this.#shaking) channel.close(reason);
     for (const channel of this.#clients.keys()) channel.close(reason);
     for (const { channel } of this.#peers.values()) channel.close(reason);
@@ -220,11 +193,10 @@ export class Connections implements SessionOwner {
     return inFlight;
   }
 
-  /** Handle a connection from its first byte to its last. */
   async #serve(connection: Connection): Promise<void> {
     if (this.#shaking.size >= LIMITS.connections && !this.#makeRoom()) return connection.close();
-    const { clock } = this.#context.environment;
-    const channel = new Channel(connection, clock, (this.#options.core ?? LISTENER_CORE).sendTimes());
+    const { clock } = this.context.environment;
+    const channel = new Channel(connection, clock, (this.options.core ?? LISTENER_CORE).sendTimes());
     const timer = channel.closeAfter(LIMITS.handshakeMs, "no handshake in time");
     this.#shaking.add(channel);
     try {
@@ -234,21 +206,20 @@ export class Connections implements SessionOwner {
       const verdict = this.#answerTo(hello, channel.user as User | undefined);
       if ("code" in verdict) return await this.#refuse(channel, hello, verdict);
       const { facts } = hello;
-      if (facts) await this.#options.onIntroduced?.(facts);
-      // Clients do not need the boot ids of this node's earlier starts.
-      const own = this.#options.facts;
+      if (facts) await this.options.onIntroduced?.(facts);
+      // Leave out `pastBootIds` for clients: only peers need the ids of this node's earlier processes.
+      const own = this.options.facts;
       channel.send(WELCOME, { number: 0 }, {
         version: verdict,
         facts: facts ? own : { ...own, pastBootIds: [] },
       });
-      // Requests of clients fit in one frame. Answers to clients and messages of peers may contain a whole object,
-      // which can need several frames.
+      // Answers to clients and messages of peers may contain all values of a key, and then need several frames.
       channel.open(verdict, facts ? { inBytes: LIMITS.messageBytes } : { outBytes: LIMITS.messageBytes });
       timer.cancel();
       this.#shaking.delete(channel);
       await (facts ? this.#servePeer(channel, facts) : this.#serveClient(channel));
     } catch (error) {
-      this.#context.log.debug("a connection failed", { remote: channel.remote, reason: reasonOf(error) });
+      this.context.log.debug("a connection failed", { remote: channel.remote, reason: reasonOf(error) });
     } finally {
       timer.cancel();
       this.#shaking.delete(channel);
@@ -266,12 +237,12 @@ export class Connections implements SessionOwner {
     if (user !== undefined && facts) {
       return { code: "stranger", message: "a user may not connect as a node" };
     }
-    const verdict = validateHello(hello, this.#options.facts);
+    const verdict = validateHello(hello, this.options.facts);
     if ("code" in verdict) {
       if (!facts) return verdict;
-      if (verdict.code === "duplicate-id") this.#options.onDuplicate?.(facts.nodeId, facts.address);
-      if (verdict.code === "cluster-id") this.#options.onOtherCluster?.(facts.address);
-      // The peer does not know one of its own earlier process starts, which this node remembers. Usually the peer's
+      if (verdict.code === "duplicate-id") this.options.onDuplicate?.(facts.nodeId, facts.address);
+      if (verdict.code === "cluster-id") this.options.onOtherCluster?.(facts.address);
+      // This node remembers an earlier start of the peer that the peer itself does not know. Usually the peer's
       // data directory is an older copy. But if another process with the same node id is connected now, refuse the peer
       // as a duplicate node.
       return verdict.code === "forgotten-life" ? this.#refuseDuplicate(facts) ?? verdict : verdict;
@@ -282,7 +253,7 @@ export class Connections implements SessionOwner {
       const limit = LIMITS.connectionsPerUser;
       return tooMany(`user ${user.name} has reached the limit of ${limit} connections to this node`);
     }
-    if (this.#socket.missing > this.#refused && !this.#closeIdlest()) {
+    if (this.socket.missing > this.#refused && !this.#closeIdlest()) {
       return tooMany("this node has no file descriptors left for more clients (ulimit -n)");
     }
     if (this.#clients.size < LIMITS.connections || this.#closeIdlest()) return verdict;
@@ -290,16 +261,15 @@ export class Connections implements SessionOwner {
   }
 
   /**
-   * Refuse a peer if another process with the same node id is connected and alive. Peers send pings, so something was
-   * read from a living process a moment ago. If the other process has been silent, its machine has probably lost power,
-   * and the new process may connect.
+   * Refuse a peer if another process with the same node id is connected and alive. Peers send pings. So if the other
+   * process has been silent, its machine has probably lost power, and the new process may connect.
    */
   #refuseDuplicate({ nodeId, bootId, address }: Facts): Refused | null {
     const known = this.#peers.get(nodeId);
     if (!known || known.facts.bootId === bootId) return null;
-    const silentMs = this.#context.environment.clock.now() - known.channel.lastReadAt;
+    const silentMs = this.context.environment.clock.now() - known.channel.lastReadAt;
     if (silentMs > 2 * LIMITS.pingMs) return null;
-    this.#options.onDuplicate?.(nodeId, address);
+    this.options.onDuplicate?.(nodeId, address);
     return {
       code: "duplicate-id",
       message: `node ${nodeId} is connected from ${known.channel.remote} already`,
@@ -308,7 +278,7 @@ export class Connections implements SessionOwner {
 
   /** Refuse a peer that is not a member if too many peers are connected. For members there is no limit. */
   #refuseStranger({ nodeId }: Facts): Refused | null {
-    if (this.#peers.size < LIMITS.members || this.#options.facts.isMember(nodeId)) return null;
+    if (this.#peers.size < LIMITS.members || this.options.facts.isMember(nodeId)) return null;
     return tooMany(`this node's limit is ${LIMITS.members} peers`);
   }
 
@@ -317,18 +287,17 @@ export class Connections implements SessionOwner {
    * its members connect to the node a moment before the node learns that it was admitted.
    */
   #mayBeJoining(): boolean {
-    if (this.#options.about?.().members.length !== 1) return false;
-    const now = this.#context.environment.clock.now();
+    if (this.options.about?.().members.length !== 1) return false;
+    const now = this.context.environment.clock.now();
     this.#courtedSince ??= now;
     return now - this.#courtedSince < JOINING_MS;
   }
 
   async #refuse(channel: Channel, { facts }: Hello, refused: Refused): Promise<void> {
     if (refused.code !== "cluster-id" || !this.#mayBeJoining()) {
-      // Log the host without the port, which is different each time. Then repeated refusals give equal lines, and the
-      // log only counts them.
+      // The log writes repeated lines only once and counts them. So leave out the port, which differs each time.
       const who = { remote: channel.host, ...(facts && { saysItIs: facts.address }) };
-      this.#context.log.info("refused a connection", { audit: "refusal", ...who, ...refused });
+      this.context.log.info("refused a connection", { audit: "refusal", ...who, ...refused });
     }
     channel.send(REFUSED, { number: 0 }, refused);
     this.#refused++;
@@ -338,12 +307,12 @@ export class Connections implements SessionOwner {
   }
 
   async #serveClient(channel: Channel): Promise<void> {
-    const session = new ClientSession(channel, this.#context, this);
+    const session = new ClientSession(channel, this.context, this);
     this.#sendAbout(channel);
     this.#clients.set(channel, session);
     try {
       const reason = await channel.run((frame) => session.onFrame(frame), () => session.pause());
-      this.#context.log.debug("a client left", { remote: channel.remote, reason });
+      this.context.log.debug("a client left", { remote: channel.remote, reason });
     } finally {
       this.#clients.delete(channel);
       session.onClose();
@@ -353,14 +322,14 @@ export class Connections implements SessionOwner {
   async #servePeer(channel: Channel, facts: Facts): Promise<void> {
     const { nodeId, address } = facts;
     this.#peers.get(nodeId)?.channel.close("the peer has connected again");
-    this.#peers.set(nodeId, { channel, facts, isParting: false });
-    const session = new PeerSession(channel, nodeId, this.#codec, this.#options, this.#context.log);
-    this.#options.onPeer?.(nodeId);
+    const session = new PeerSession(channel, facts, this.#codec, this.options, this.context.log);
+    this.#peers.set(nodeId, session);
+    this.options.onPeer?.(nodeId);
     try {
       const reason = await channel.run((frame) => session.onFrame(frame), () => session.pause());
-      this.#context.log.debug("a peer left", { peer: nodeId, address, reason });
+      this.context.log.debug("a peer left", { peer: nodeId, address, reason });
     } finally {
-      if (this.#peers.get(nodeId)?.channel === channel) this.#peers.delete(nodeId);
+      if (this.#peers.get(nodeId) === session) this.#peers.delete(nodeId);
     }
   }
 }

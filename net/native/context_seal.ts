@@ -1,11 +1,9 @@
 /**
  * Adds a seal, which is a keyed hash, to the contexts that clients get. Only a cluster with a secret does this.
  *
- * A context says which versions a client has seen, and nodes believe it. Its checksum detects only accidental changes.
- * A user could invent a context that claims versions which do not exist, and so keep others from writing their keys.
- * With seals, clients can only send back contexts that a node has given out.
- *
- * @module
+ * A context says which versions of a key a client has seen. Its checksum detects only accidental changes. So a user
+ * could invent a context with versions that do not exist yet, and so keep other users from writing the key. With seals,
+ * nodes accept only contexts that a node has made.
  */
 
 import { createHmac } from "node:crypto";
@@ -14,27 +12,19 @@ import { concatBytes } from "../../actors/runtime/bytes.ts";
 
 const SEAL_BYTES = 8;
 
-/** Adds seals to contexts, and checks them. */
 export class ContextSeal {
-  readonly #keys: () => readonly Uint8Array[];
+  /** @param keys returns the keys: the first one makes new seals, and all of them can check seals. May be empty */
+  constructor(readonly keys: () => readonly Uint8Array[]) {}
 
-  /**
-   * @param keys returns the current keys. The first one makes new seals, and the seals of all keys are valid. Without
-   * keys, there are no seals
-   */
-  constructor(keys: () => readonly Uint8Array[]) {
-    this.#keys = keys;
-  }
-
-  /** Add the seal to a context. */
+  /** Returns the context with its seal. */
   close(context: Uint8Array): Uint8Array {
-    const key = this.#keys()[0];
+    const key = this.keys()[0];
     return key === undefined || context.length === 0 ? context : concatBytes(context, sealOf(context, key));
   }
 
   /** Check and remove the seal of a context. Returns null if the seal is not valid. */
   open(sealed: Uint8Array): Uint8Array | null {
-    const keys = this.#keys();
+    const keys = this.keys();
     if (keys.length === 0 || sealed.length === 0) return sealed;
     if (sealed.length <= SEAL_BYTES) return null;
     const context = sealed.subarray(0, -SEAL_BYTES);

@@ -4,7 +4,7 @@ import { ContextSeal } from "./context_seal.ts";
 const [OLD, NEW] = [Uint8Array.of(1), Uint8Array.of(2)];
 const CONTEXT = Uint8Array.of(7, 8, 9);
 
-Deno.test("a context with a valid seal is accepted, and a changed or unsealed context is refused", () => {
+Deno.test("a context that a node has signed is accepted, and one that was changed or is not signed is refused", () => {
   const seal = new ContextSeal(() => [OLD]);
   const sealed = seal.close(CONTEXT);
   assertEquals(seal.open(sealed), CONTEXT);
@@ -18,7 +18,7 @@ Deno.test("a context with a valid seal is accepted, and a changed or unsealed co
   assertEquals([seal.close(nothing), seal.open(nothing)], [nothing, nothing]);
 });
 
-Deno.test("a seal of the old secret is valid until that secret is removed; without a secret, there are no seals", () => {
+Deno.test("contexts signed with an old secret are accepted until that secret is removed; without secrets, none are signed", () => {
   const sealed = new ContextSeal(() => [OLD]).close(CONTEXT);
   assertEquals(new ContextSeal(() => [NEW, OLD]).open(sealed), CONTEXT);
   assertEquals(new ContextSeal(() => [NEW]).open(sealed), null);

@@ -1,8 +1,6 @@
 /**
  * The listener accepts the connections of clients and peers (`connections.ts`). The requests of clients go to the
- * coordinator (`client_session.ts`), and the messages of peers to the actors that they are for (`peer_session.ts`).
- *
- * @module
+ * coordinator (`client_session.ts`). The messages of peers go to the actors that they name (`peer_session.ts`).
  */
 
 import type { ActorSpec } from "../../actors/runtime/actor.ts";
@@ -18,7 +16,7 @@ import { formatAddress } from "../wire/address.ts";
 import { Connections } from "./connections.ts";
 import type { ListenerOptions, ListenerProtocol } from "./listener_options.ts";
 
-/** How often the listener checks whether this node's report to its clients has changed. */
+/** How often the listener checks whether this node's state or the list of members has changed, to tell clients. */
 const TELL_MS = 250;
 
 /** Make the actor that accepts clients and peers. Its start rejects with a clear error if the port is in use. */
@@ -50,21 +48,19 @@ export function listener(options: ListenerOptions): ActorSpec<ListenerProtocol> 
   };
 }
 
-/**
- * Operating systems use the ports from this number on for outgoing connections. So a node that wants to listen on such
- * a port may find it in use.
- */
+/** Operating systems use the ports from this number on for outgoing connections, so such a port may be in use. */
 const FIRST_OUTGOING_PORT = 32768;
+const IN_USE = "the port is in use, perhaps by a node that already runs";
 const OUTGOING =
-  `, perhaps by an outgoing connection: choose one below ${FIRST_OUTGOING_PORT}, or try again in a minute`;
+  ` or by an outgoing connection: choose one below ${FIRST_OUTGOING_PORT}, or try again in a minute`;
 
-/** Listen on an endpoint. If that fails, rejects with an error message for people that names the endpoint. */
+/** Listen on an endpoint. If that fails, the error message names the endpoint and the reason. */
 export async function listen(network: Pick<Network, "listen">, endpoint: Endpoint): Promise<Listener> {
   try {
     return await network.listen(endpoint);
   } catch (error) {
     const why = error instanceof NetworkError && error.code === "in-use"
-      ? `the port is in use${endpoint.port < FIRST_OUTGOING_PORT ? "" : OUTGOING}`
+      ? IN_USE + (endpoint.port < FIRST_OUTGOING_PORT ? "" : OUTGOING)
       : String(error);
     throw new Error(`cannot listen on ${formatAddress(endpoint)}: ${why}`, { cause: error });
   }

@@ -1,8 +1,4 @@
-/**
- * The messages and the options of the listener.
- *
- * @module
- */
+/** The messages and the options of the listener. */
 
 import type { User } from "../../actors/access/users.ts";
 import type { NodeId } from "../../actors/objects/ids.ts";
@@ -15,34 +11,26 @@ import type { NodeFacts } from "../wire/handshake.ts";
 import type { About, Facts } from "../wire/messages/handshake.ts";
 import { ListeningEnd, type SendTimes } from "../wire/sent_at.ts";
 
-/** The connections that are open now. */
 export interface ListenerStatus {
-  /** How many clients are connected. */
   readonly clients: number;
-  /** How many peers have an open connection to this node. */
   readonly peers: number;
   /** How many requests of clients are not answered yet. */
   readonly inFlight: number;
 }
 
-/** Messages of the listener. */
 export type ListenerProtocol = PortProtocol & {
-  /** Count the open connections. */
   describe: [Record<never, never>, ListenerStatus];
-  /** Close connections that are late, idle or no longer allowed. Sent by the listener's own timer. */
+  /** Close connections whose handshake takes too long, or that are idle or no longer allowed. Sent by a timer. */
   tick: [Record<never, never>, void];
-  /** Send clients this node's report about itself, if it has changed. Sent by the listener's own timer. */
+  /** Send clients this node's state and the list of members, if they have changed. Sent by the listener's timer. */
   tell: [Record<never, never>, void];
 };
 
-/** Decision functions of the listener. A test plants a bug by replacing one of them. */
+/** Decision functions of the listener. Tests replace one of them to simulate a bug. */
 export const LISTENER_CORE = {
   /** Creates the object that finds out when the requests on a connection were sent. */
   sendTimes: (): SendTimes => new ListeningEnd(),
 };
-
-/** The type of {@link LISTENER_CORE}. */
-export type ListenerCore = typeof LISTENER_CORE;
 
 export interface ListenerOptions {
   /** The address to listen on. Port 0 takes a free port, which stays the same when the actor is restarted. */
@@ -58,29 +46,25 @@ export interface ListenerOptions {
   readonly send: (envelope: Envelope) => boolean;
   /** Called at every start of the actor, with the endpoint on which it listens. */
   readonly onListening?: (endpoint: Endpoint) => void;
-  /** Called with the facts about a new peer, to save its start number and address. The peer is accepted after this. */
+  /** Called before a new peer is accepted. Saves the peer's address, and how often its process was started. */
   readonly onIntroduced?: (peer: Facts) => Promise<void>;
   /** Returns false if a user was changed or removed after logging in. */
   readonly isCurrent?: (user: User) => boolean;
-  /** The keys for sealing contexts; see `context_seal.ts`. Default none. */
+  /** The keys that protect contexts against forgery; see `context_seal.ts`. Default none. */
   readonly sealKeys?: () => readonly Uint8Array[];
   /** Counts the requests of clients, for the metrics. */
   readonly figures?: RequestFigures;
-  /** Called when a peer has connected. */
   readonly onPeer?: (node: NodeId) => void;
   /** Called when a node of another cluster with the same name tries to connect. `address` is that node's address. */
   readonly onOtherCluster?: (address: string) => void;
   /** Called when two processes use one node id, because someone has copied a data directory. */
   readonly onDuplicate?: (node: NodeId, address: string) => void;
-  /** Called when the coordinator has crashed. The coordinator tells only the listener, and not the other ports. */
+  /** Called when the coordinator has crashed, to tell the other ports (HTTP, Redis) that their requests are lost. */
   readonly onAbandoned?: () => void;
-  /** Returns the node's current report about itself and its cluster, which clients get. */
+  /** Returns this node's state and the list of members, for clients. */
   readonly about?: () => About;
-  /**
-   * Called at every start of the actor. The argument is a function that returns how many milliseconds ago a member last
-   * sent something.
-   */
+  /** Called at every start of the actor, with a function that returns how long ago a member last sent something. */
   readonly setHearing?: (silentMs: (node: NodeId) => number) => void;
-  /** The decision functions, which tests replace to plant bugs. Default: {@link LISTENER_CORE}. */
-  readonly core?: ListenerCore;
+  /** The decision functions, which tests replace to simulate bugs. Default: {@link LISTENER_CORE}. */
+  readonly core?: typeof LISTENER_CORE;
 }

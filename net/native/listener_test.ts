@@ -297,7 +297,7 @@ Deno.test("FAULTS 15: if a client disconnects in the middle of a write, nothing 
   assertEquals(node!.seen, []);
 });
 
-Deno.test("FAULTS 16: random bytes, TLS and HTTP are disconnected, and the next client is served", async () => {
+Deno.test("FAULTS 16: clients that send random bytes, TLS or HTTP are disconnected, and the next client is served", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   const random = simulation.random;
   const garbage = Array.from(
@@ -545,7 +545,7 @@ Deno.test("if the coordinator is missing or overloaded, requests fail at once, a
   assertEquals([refused.code, refused.definite], ["unavailable", true]);
 });
 
-Deno.test("a write that the network duplicates is handled once, but a write that the client repeats is handled again", async () => {
+Deno.test("the coordinator receives a write once if the network duplicates it, but again if the client repeats it", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   const channel = await shaken(simulation, 1);
   const put = (number: number, remainingMs: number) => channel.send(PUT, { number, remainingMs }, putOf(key));
@@ -559,7 +559,7 @@ Deno.test("a write that the network duplicates is handled once, but a write that
   assertEquals(node!.heard("coordinator.put").length, 3);
 });
 
-Deno.test("a request carries the time that is left until its deadline, and the node limits it", async () => {
+Deno.test("a request carries the time that is left until its deadline, and the node shortens a time that is too long", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   simulation.clock("n1").skewMs = 1e9;
   const channel = await shaken(simulation, 1);
@@ -630,16 +630,19 @@ Deno.test("if the port is in use, the error says so and names the address", asyn
   const { simulation } = await cluster(1);
   const second = new TestNode(1, simulation.environment("n1"));
   const error = await assertRejects(() => simulation.complete(second.start()));
-  assertMatch(error.message, /cannot listen on n1:3001: the port is in use$/);
+  assertMatch(
+    error.message,
+    /cannot listen on n1:3001: the port is in use, perhaps by a node that already runs$/,
+  );
   const { network } = simulation.environment("n1");
   const endpoint = { host: "n1", port: 40000 };
   const held = await listen(network, endpoint);
   const outgoing = await assertRejects(() => listen(network, endpoint));
-  assertMatch(outgoing.message, /in use, perhaps by an outgoing connection: choose one below 32768/);
+  assertMatch(outgoing.message, /already runs or by an outgoing connection: choose one below 32768/);
   held.close();
 });
 
-Deno.test("admin requests reach the operator, and requests that are not valid are refused", async () => {
+Deno.test("admin requests reach the operator actor, and invalid admin requests are refused", async () => {
   const { simulation } = await cluster(1);
   const client = await clientOf(simulation, 1);
   assertEquals(await simulation.complete(client.admin("status", {})) as unknown, { state: "serving" });

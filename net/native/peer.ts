@@ -1,8 +1,4 @@
-/**
- * The connection to one member. `peers.ts` explains when it is opened.
- *
- * @module
- */
+/** The connection to one member. `peers.ts` explains when it is opened. */
 
 import type { ProcessLife } from "../../actors/node/lives.ts";
 import type { NodeId } from "../../actors/objects/ids.ts";
@@ -19,42 +15,33 @@ import { type NodeFacts, validatePeer } from "../wire/handshake.ts";
 import { type Facts, PING, PONG } from "../wire/messages/handshake.ts";
 import { readMessage } from "../wire/messages/message.ts";
 
-/** The connection to one member, as `describe` shows it. */
 export interface PeerStatus {
-  /** The id of the member. */
   readonly node: NodeId;
   /** Whether a connection is open, and the member was alive a short time ago. */
   readonly connected: boolean;
   readonly queuedBytes: number;
   /** The number of messages that were accepted for sending since the actor started. */
   readonly sent: number;
-  /** The number of messages that were not sent: they were refused, or waited for a connection that was not made. */
+  /** The number of messages that were dropped, because there was no connection or too much data was waiting. */
   readonly lost: number;
 }
 
-/** What happened to the connection to a member. `refused` comes with the code of the refusal. */
+/** What happened to the connection to a member. `refused`: one side has refused the handshake. */
 export type PeerEvent = "connected" | "lost" | "refused";
 
-/** The facts about this node, and functions that are called when this node learns something about other members. */
+/** The facts that this node sends in handshakes, and callbacks for news about other members. */
 export interface PeerOptions {
   readonly facts: NodeFacts;
-  /** Called with the facts about each member that answers, even if another member was expected at that address. */
+  /** Called with what a member tells about itself, even if another member was expected at that address. */
   readonly onIntroduced?: (facts: Facts) => void;
-  /** Called when a connection was made, was lost or was refused. For `forgotten`, see `HandshakeRefused`. */
+  /** Called for each event. `forgotten`: an earlier start of this node that only the member remembers. */
   readonly onPeer?: (node: NodeId, event: PeerEvent, code?: string, forgotten?: ProcessLife | null) => void;
 }
-
-/** The parts of an actor's context that a connection uses. */
-type PeerContext = Pick<ActorContext<Protocol>, "environment" | "log" | "crash">;
 
 /** Keeps a connection to one member, even if the member restarts or moves to another address. */
 export class Peer {
   /** The address to which this node last tried to connect. */
   address = "";
-  readonly #locate: () => string | null;
-  readonly #context: PeerContext;
-  readonly #options: PeerOptions;
-  readonly #codec: EnvelopeCodec;
   /** The open connection, after its handshake; null if there is none. */
   #channel: Channel | null = null;
   /** Messages that wait until a connection is open. Null if no connection is being opened. */
@@ -67,7 +54,6 @@ export class Peer {
   #failures = 0;
   /** Why the last attempt to connect failed, as a text for the log. The same text is not logged twice in a row. */
   #complaint = "";
-  /** Whether the last attempt to connect ended with a refusal. */
   #wasRefused = false;
   #closed = false;
   /** Whether the member connected to this node while this node was trying to connect to it. */
@@ -77,16 +63,11 @@ export class Peer {
 
   constructor(
     readonly node: NodeId,
-    locate: () => string | null,
-    context: PeerContext,
-    options: PeerOptions,
-    codec: EnvelopeCodec,
-  ) {
-    this.#locate = locate;
-    this.#context = context;
-    this.#options = options;
-    this.#codec = codec;
-  }
+    readonly locate: () => string | null,
+    readonly context: Pick<ActorContext<Protocol>, "environment" | "log" | "crash">,
+    readonly options: PeerOptions,
+    readonly codec: EnvelopeCodec,
+  ) {}
 
   send(envelope: Envelope): boolean {
     const taken = this.#channel ? this.#sendNow(this.#channel, envelope) : this.#sendEarly(envelope);
@@ -97,7 +78,7 @@ export class Peer {
 
   #sendNow(channel: Channel, envelope: Envelope): boolean {
     if (channel.queuedBytes >= LIMITS.peerOutputBytes || channel.closed !== null) return false;
-    if (!this.#codec.encode(channel.writer, envelope)) return false;
+    if (!this.codec.encode(channel.writer, envelope)) return false;
     channel.flush();
     return true;
   }
@@ -113,10 +94,7 @@ export class Peer {
     return this.#channel !== null && this.address === address;
   }
 
-  /**
-   * Connect to the member now, because it has connected to this node. If an attempt is already running and is refused,
-   * try again soon.
-   */
+  /** Connect now, because the member has just connected to this node, or has a new address. */
   onHeard(): void {
     this.#wasHeard = this.#early !== null;
     this.dial();
@@ -125,10 +103,10 @@ export class Peer {
   /** Connect now, unless a connection to the member's current address is open or being opened. */
   dial(): void {
     if (this.#closed || this.#parting) return;
-    const address = this.#locate();
+    const address = this.locate();
     if (this.#channel || this.#early) {
       // The member now has another address, so its process at the old address has ended, or cannot be reached.
-      if (address !== null && address !== this.address) this.#hangUp("the member has moved");
+      if (address !== null && address !== this.address) this.#hangUp("the member now has another address");
       return;
     }
     this.#redial?.cancel();
@@ -136,7 +114,7 @@ export class Peer {
     if (address === null) return this.#wait(LIMITS.redialMaxMs);
     this.address = address;
     this.#early = [];
-    this.#connect().catch((error) => this.#context.crash(error));
+    this.#connect().catch((error) => this.context.crash(error));
   }
 
   ping(): void {
@@ -155,13 +133,13 @@ export class Peer {
   }
 
   #silentMs(channel: Channel): number {
-    return this.#context.environment.clock.now() - channel.aliveAt;
+    return this.context.environment.clock.now() - channel.aliveAt;
   }
 
   /** Called when the member has left the cluster. Closes the connection after a while, and does not open it again. */
   part(then: () => void): void {
     this.#redial?.cancel();
-    this.#parting ??= this.#context.environment.clock.after(LIMITS.partingMs, () => {
+    this.#parting ??= this.context.environment.clock.after(LIMITS.partingMs, () => {
       this.close();
       then();
     });
@@ -180,7 +158,7 @@ export class Peer {
   }
 
   async #connect(): Promise<void> {
-    const { log, environment: { network, clock } } = this.#context;
+    const { log, environment: { network, clock } } = this.context;
     const { node, address } = this;
     let connection: Connection | null = null;
     try {
@@ -189,7 +167,7 @@ export class Peer {
       connection = await network.connect(endpoint, LIMITS.dialMs);
       const channel = this.#shaking = new Channel(connection, clock);
       if (this.#closed) return;
-      if (this.#locate() !== address) throw new NetworkError("closed", "the member has moved");
+      if (this.locate() !== address) throw new NetworkError("closed", "the member now has another address");
       await this.#shake(channel);
       if (channel.closed !== null) throw new NetworkError("closed", channel.closed);
       this.#onConnected(channel);
@@ -201,8 +179,7 @@ export class Peer {
     } catch (error) {
       const reason = reasonOf(error);
       const refused = error instanceof HandshakeRefused;
-      // Nodes that are just forming a cluster may refuse each other once. So only a second refusal in a row is logged
-      // as a warning.
+      // Nodes that are just forming a cluster may refuse each other once. Only a second refusal is logged as a warning.
       const isWarning = refused && this.#wasRefused;
       this.#wasRefused = refused;
       const complaint = `${isWarning} ${reason}`;
@@ -220,10 +197,10 @@ export class Peer {
   }
 
   async #shake(channel: Channel): Promise<void> {
-    const { facts } = this.#options;
+    const { facts } = this.options;
     const theirs = await greet(channel, facts);
     const refused = validatePeer(theirs, facts);
-    if (!refused) this.#options.onIntroduced?.(theirs);
+    if (!refused) this.options.onIntroduced?.(theirs);
     if (theirs.nodeId !== this.node) {
       throw new HandshakeRefused("wrong-node", `${theirs.nodeId} answers there`);
     }
@@ -237,10 +214,10 @@ export class Peer {
     this.#channel = channel;
     const early = this.#early ?? [];
     this.#early = null;
-    const now = this.#context.environment.clock.now();
+    const now = this.context.environment.clock.now();
     const isSent = (envelope: Envelope) => deadlineOf(envelope) > now && this.#sendNow(channel, envelope);
     this.#lose(early.filter((envelope) => !isSent(envelope)).length);
-    this.#options.onPeer?.(this.node, "connected");
+    this.options.onPeer?.(this.node, "connected");
   }
 
   #onLost(event: PeerEvent, code?: string, forgotten?: ProcessLife | null): void {
@@ -252,24 +229,23 @@ export class Peer {
     this.#wait(
       isRefused ? LIMITS.redialMaxMs : Math.min(LIMITS.redialMaxMs, LIMITS.redialMinMs * 2 ** this.#failures),
     );
-    this.#options.onPeer?.(this.node, event, code, forgotten);
+    this.options.onPeer?.(this.node, event, code, forgotten);
   }
 
-  /** Count messages as lost that have waited for a connection and were not sent. */
+  /** Count `count` messages as lost. They have waited for a connection, but were not sent. */
   #lose(count: number): void {
     this.#lost += count;
     this.#sent -= count;
   }
 
-  /** Connect again after a random time, between half of `longestMs` and all of it. */
+  /** Connect again after a random time between `longestMs / 2` and `longestMs`. */
   #wait(longestMs: number): void {
-    const { clock, random } = this.#context.environment;
+    const { clock, random } = this.context.environment;
     this.#failures = Math.min(this.#failures + 1, 32);
     this.#redial = clock.after(longestMs * (0.5 + random.next() / 2), () => this.dial());
   }
 }
 
-/** Returns the deadline of a message; infinite if it has none. */
 function deadlineOf({ body, deadline }: Envelope): number {
   return (body as { readonly deadline?: number } | null)?.deadline ?? deadline ?? Infinity;
 }

@@ -1,70 +1,63 @@
-/**
- * The connection of one peer. Each message goes to the actor to which it is addressed, with the peer as its sender.
- *
- * @module
- */
+/** The connection of one peer. Each message goes to the actor to which it is addressed, with the peer as its sender. */
 
 import type { PutRequest } from "../../actors/coordinator/protocol.ts";
 import type { ReplicaStoreProtocol } from "../../actors/replica_store/protocol.ts";
-import type { NodeId } from "../../actors/objects/ids.ts";
 import type { Log } from "../../actors/runtime/environment.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
-import type { Body, Envelope, TellResult } from "../../actors/runtime/protocol.ts";
+import type { Address, Body, Envelope, TellResult } from "../../actors/runtime/protocol.ts";
 import { ShapeError } from "../../actors/runtime/shape.ts";
 import type { Channel } from "../wire/channel.ts";
 import type { EnvelopeCodec } from "../wire/codec.ts";
 import type { Frame } from "../wire/frame.ts";
-import { PING, PONG } from "../wire/messages/handshake.ts";
+import { type Facts, PING, PONG } from "../wire/messages/handshake.ts";
 import { readMessage } from "../wire/messages/message.ts";
 import type { ListenerOptions } from "./listener_options.ts";
 
-/** The stores of this node. Coordinators on other nodes send them requests, and wait for the answers. */
+/** The names of the actors that store data. Coordinators on other nodes send them requests. */
 const STORES: ReadonlySet<string> = new Set(["replica_store", "hint_store"]);
 
 export class PeerSession {
-  readonly #channel: Channel;
-  readonly #node: NodeId;
-  readonly #codec: EnvelopeCodec;
-  readonly #options: ListenerOptions;
-  readonly #log: Log;
+  /** Whether the peer was already removed from the cluster at the last `tick`. The next `tick` disconnects it. */
+  isParting = false;
+  /** The address of the peer's coordinator. */
+  readonly #peer: Address;
   #complained = false;
   #isMember = false;
 
-  constructor(channel: Channel, node: NodeId, codec: EnvelopeCodec, options: ListenerOptions, log: Log) {
-    this.#channel = channel;
-    this.#node = node;
-    this.#codec = codec;
-    this.#options = options;
-    this.#log = log;
+  constructor(
+    readonly channel: Channel,
+    readonly facts: Facts,
+    readonly codec: EnvelopeCodec,
+    readonly options: ListenerOptions,
+    readonly log: Log,
+  ) {
+    this.#peer = { node: facts.nodeId, actor: "coordinator" };
   }
 
   onFrame(frame: Frame): void {
     if (frame.message === PING.number) {
       readMessage(PING, frame);
-      return void this.#channel.send(PONG, { number: frame.number }, null);
+      return void this.channel.send(PONG, { number: frame.number }, null);
     }
     const envelope = this.#decode(frame);
     if (!envelope || !this.#mayReach(envelope)) return;
-    const result = this.#options.deliver(envelope);
+    const result = this.options.deliver(envelope);
     if (result !== "sent") this.#bounce(envelope, result);
   }
 
-  /**
-   * Returns null if the session can go on. If the peer does not read the pongs that this node sends, returns a promise
-   * that resolves when they are sent.
-   */
+  /** If the peer does not read the pongs of this node, returns a promise that resolves when they are sent. */
   pause(): Promise<void> | null {
-    return this.#channel.queuedBytes < LIMITS.clientOutputBytes ? null : this.#channel.flushed();
+    return this.channel.queuedBytes < LIMITS.clientOutputBytes ? null : this.channel.flushed();
   }
 
   /** Decode a message. Returns null if no actor accepts it. The connection stays open, because its frame was valid. */
   #decode(frame: Frame): Envelope | null {
     try {
-      return this.#codec.decode(frame, this.#node, this.#channel.sentAt);
+      return this.codec.decode(frame, this.#peer);
     } catch (error) {
       if (!(error instanceof ShapeError)) throw error;
       if (!this.#complained) {
-        this.#log.warn("a peer's message was dropped", { peer: this.#node, reason: error.message });
+        this.log.warn("a peer's message was dropped", { peer: this.#peer.node, reason: error.message });
       }
       this.#complained = true;
       return null;
@@ -76,24 +69,24 @@ export class PeerSession {
    * manager, to report a newer ring; see `validatePeer`.
    */
   #mayReach({ to, kind }: Envelope): boolean {
-    this.#isMember ||= this.#options.facts.isMember(this.#node);
+    this.#isMember ||= this.options.facts.isMember(this.#peer.node);
     return this.#isMember || (to.actor === "ring_manager" && kind !== "");
   }
 
   /**
-   * Answer a request that its actor did not accept. Otherwise the coordinator that sent it would wait until its
-   * deadline. Asks need no answer from here, because the actor system answers them.
+   * If an actor did not accept a request, send a failure back. Otherwise the coordinator that sent the request would
+   * wait until the deadline. If a request was sent with `ask`, the actor system sends the failure itself.
    */
   #bounce({ to, kind, body }: Envelope, result: TellResult): void {
     const code = result === "overloaded" ? "overloaded" : "unavailable";
-    const back = { to: { node: this.#node, actor: "coordinator" }, from: to };
+    const back = { to: this.#peer, from: to };
     if (to.actor === "coordinator" && kind === "put") {
       const { ticket } = body as PutRequest;
       const outcome = { ok: false, code, definite: true, message: `node ${to.node}: ${result}` };
-      this.#options.send({ ...back, kind: "answer", body: { ticket, outcome } });
+      this.options.send({ ...back, kind: "answer", body: { ticket, outcome } });
     } else if (STORES.has(to.actor) && kind === "read") {
       const { ticket } = body as Body<ReplicaStoreProtocol, "read">;
-      this.#options.send({
+      this.options.send({
         ...back,
         kind: "replicaRead",
         body: { ticket, replica: to.node, answer: { ok: false, code } },
@@ -102,7 +95,7 @@ export class PeerSession {
       const { ticket } = body as Body<ReplicaStoreProtocol, "write">;
       const answer = { ok: false, code, definite: true };
       if (ticket !== 0) {
-        this.#options.send({ ...back, kind: "replicaWrote", body: { ticket, replica: to.node, answer } });
+        this.options.send({ ...back, kind: "replicaWrote", body: { ticket, replica: to.node, answer } });
       }
     }
   }

@@ -6,16 +6,14 @@
  * after a delay. The delay doubles with each failure and is partly random, so that a node that returns is not contacted
  * by all others at the same moment. While a connection is being opened, messages wait. During the delay, messages are
  * refused, so that a coordinator turns to another replica at once, and not at its deadline. No message is sent twice:
- * messages on a connection that breaks are lost, and `onPeer` is called.
+ * messages on a connection that breaks are lost, and the callback `onPeer` reports this.
  *
  * This node connects to a member at its last known address (`actors/gossiper/addresses.ts`). Suppose that it looks for
  * member A, and member B answers. Then this node saves the address as that of B. While B is connected, this node does
- * not look for A there.
+ * not look for A at that address.
  *
  * A member that has left the cluster may still have client requests under way. So for a while, it still gets answers
  * over the open connection.
- *
- * @module
  */
 
 import type { NodeId } from "../../actors/objects/ids.ts";
@@ -28,14 +26,10 @@ import type { ControlCodec } from "../wire/control_codec.ts";
 import { EnvelopeCodec } from "../wire/codec.ts";
 import { Peer, type PeerOptions, type PeerStatus } from "./peer.ts";
 
-/** Messages of the actor `peers`. */
 export type PeersProtocol = {
   /** The ring has changed. */
   ring: [{ ring: Ring }, void];
-  /**
-   * A member has connected to this node, or has a new address. Connect to it now; do not wait for the next planned
-   * attempt.
-   */
+  /** A member has connected to this node, or has a new address. Connect to it now. */
   heard: [{ node: NodeId }, void];
   /** Describe the connections to all members to which this node has sent something. */
   describe: [Record<never, never>, readonly PeerStatus[]];
@@ -48,13 +42,12 @@ export interface PeersOptions extends PeerOptions {
   readonly control: ControlCodec;
   /** Called at every start of the actor, with the transport that the actor system uses from now on. */
   readonly setTransport: (transport: Transport) => void;
-  /** Returns the ring when the actor starts. Later rings come as `ring` messages. */
+  /** Returns the ring. Called only when the actor starts: later changes arrive as `ring` messages. */
   readonly currentRing?: () => Ring | Promise<Ring>;
   /** Returns the current address of a member. Default: its address in the ring. */
   readonly addressOf?: (member: Member) => string;
 }
 
-/** Make the actor that keeps the connections to the other members. */
 export function peers(options: PeersOptions): ActorSpec<PeersProtocol> {
   return {
     name: "peers",
@@ -73,19 +66,14 @@ export function peers(options: PeersOptions): ActorSpec<PeersProtocol> {
   };
 }
 
-/** Sends messages over one connection for each member. */
 class Peers implements Transport {
-  readonly #context: ActorContext<PeersProtocol>;
-  readonly #options: PeersOptions;
   readonly #codec: EnvelopeCodec;
   readonly #members = new Map<NodeId, Member>();
   readonly #peers = new Map<NodeId, Peer>();
   #replaced: NodeId | null = null;
 
-  constructor(context: ActorContext<PeersProtocol>, options: PeersOptions) {
+  constructor(readonly context: ActorContext<PeersProtocol>, readonly options: PeersOptions) {
     const { clock } = context.environment;
-    this.#context = context;
-    this.#options = options;
     this.#codec = new EnvelopeCodec(options.control, options.facts.nodeId, () => clock.now());
   }
 
@@ -98,7 +86,7 @@ class Peers implements Transport {
   learn({ members, change, removed }: Ring): void {
     this.#members.clear();
     for (const member of members) {
-      if (member.id !== this.#options.facts.nodeId) this.#members.set(member.id, member);
+      if (member.id !== this.options.facts.nodeId) this.#members.set(member.id, member);
     }
     this.#replaced = change !== null && change.gone.includes(change.leaving ?? "") ? change.leaving : null;
     for (const [node, peer] of this.#peers) {
@@ -123,16 +111,15 @@ class Peers implements Transport {
   }
 
   #addressOf(member: Member): string {
-    return this.#options.addressOf?.(member) ?? member.address;
+    return this.options.addressOf?.(member) ?? member.address;
   }
 
   /**
-   * Whether this node or a member other than `node` uses an address. Two members may have the same known address: the
-   * first one stopped, and the second one was started there. A connection to the first one would then reach the second
-   * one.
+   * Whether this node or a member other than `node` uses an address. Two members have the same last known address
+   * if one has stopped, and the other was started at that address. Connecting to the first reaches the second.
    */
   #isTaken(node: NodeId, address: string): boolean {
-    if (address === this.#options.facts.address) return true;
+    if (address === this.options.facts.address) return true;
     const mayStay = this.#members.has(node) && node !== this.#replaced;
     return this.#members.values().some((other) =>
       other.id !== node && this.#addressOf(other) === address &&
@@ -160,7 +147,7 @@ class Peers implements Transport {
 
   #meet(node: NodeId): Peer | undefined {
     if (this.#placeOf(node) === null) return undefined;
-    const peer = new Peer(node, () => this.#placeOf(node), this.#context, this.#options, this.#codec);
+    const peer = new Peer(node, () => this.#placeOf(node), this.context, this.options, this.#codec);
     this.#peers.set(node, peer);
     peer.dial();
     return peer;

@@ -89,7 +89,7 @@ Deno.test("an actor can ask an actor on another node, and the ask fails if that 
   assert(error.code === "unreachable" || error.code === "timeout", error.code);
 });
 
-Deno.test("a control message that is not in the registry is neither sent nor delivered", async () => {
+Deno.test("a control message of an unregistered type is neither sent nor delivered", async () => {
   const { simulation, nodes: [a, b] } = await cluster(2);
   const echo = a!.system.ref<EchoProtocol>({ node: idOf(2), actor: "echo" });
   echo.tell("shout", { n: 1 }); // opens the connection
@@ -114,7 +114,7 @@ Deno.test("a control message that is not in the registry is neither sent nor del
   assertEquals(b!.heard("echo.shout"), [{ n: 1 }]);
 });
 
-Deno.test("a peer that sends the messages of a client is disconnected, and they are not delivered", async () => {
+Deno.test("if a member sends a message that only clients may send, it is disconnected, and the message is not delivered", async () => {
   for (
     const [message, body] of [[GET, { key, r: 1 }], [ADMIN, { kind: "status", body: {} }]] as const
   ) {
@@ -354,7 +354,7 @@ Deno.test("a member that has left still gets answers for a while, and is then di
   assertEquals(await simulation.complete(a!.peers.ask("describe", {}, { timeoutMs: 100 })), []);
 });
 
-Deno.test("FAULTS 52: if two running nodes have one id, the second is refused and an alarm is raised", async () => {
+Deno.test("FAULTS 52: if two running nodes have the same id, the second one is refused, and an alarm is raised", async () => {
   const simulation = new Simulation({ seed: 1 });
   const { nodes: [a, b] } = await cluster(2, simulation);
   const read = { ...place, key, ticket: 1, from: "" };
@@ -380,7 +380,7 @@ Deno.test("FAULTS 52: if two running nodes have one id, the second is refused an
   assertEquals(b!.duplicates, [idOf(2)]);
 });
 
-Deno.test("after a power cut, a node is refused until its old connection has been silent for a while", async () => {
+Deno.test("after a power cut, a restarted node is refused until its old connection has been silent for a while", async () => {
   const simulation = new Simulation({ seed: 1 });
   const { nodes: [a, b] } = await cluster(2, simulation);
   const read = { ...place, key, ticket: 1, from: "" };
@@ -428,8 +428,9 @@ Deno.test("FAULTS 56: a node that is not a member yet can send messages only to 
   const channel = await simulation.complete(strangerTo(simulation, node, idOf(9), 2));
   const sayAll = async () => {
     delivered.length = 0;
-    channel.send(READ, { number: 1, remainingMs: 500 }, { ...place, key });
-    channel.send(WRITE, { number: 2 }, { ...place, stamp: 0, key, object: key });
+    const request = { ...place, key, ticket: 1, from: "", deadline: 500 };
+    channel.send(READ, { number: 1, remainingMs: 500 }, request);
+    channel.send(WRITE, { number: 2 }, { ...request, stamp: 0, object: key });
     channel.send(READ_ANSWER, { number: 3 }, { ok: true, object: null });
     for (const to of ["gossiper", "ring_manager"]) {
       channel.send(CONTROL, { number: 0 }, { to, kind: "tell", from: "", body: { n: 1 } });
@@ -455,7 +456,7 @@ Deno.test("FAULTS 56: connections of non-members are limited, and members can st
   assertEquals(peers, LIMITS.members + 1);
 });
 
-Deno.test("a node that is not a member is disconnected when its ring is no longer newer", async () => {
+Deno.test("a node that is not a member is disconnected as soon as the member has the same ring", async () => {
   const simulation = new Simulation({ seed: 1 });
   const facts = { epoch: 1 };
   const epochs = {
@@ -471,7 +472,7 @@ Deno.test("a node that is not a member is disconnected when its ring is no longe
   assertEquals(await simulation.complete(channel.receive()), null);
 });
 
-Deno.test("FAULTS 54: another major version is refused, and the lower of two minor versions is used", async () => {
+Deno.test("FAULTS 54: another major protocol version is refused, and the lower of two minor versions is used", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   const facts = { ...node!.facts, nodeId: idOf(2), hash: "murmur3-32" };
   const answerTo = async (major: number, minor: number) => {

@@ -4,8 +4,8 @@
  * is ever sent to another node.
  */
 
-import { type Commands, container } from "./command.ts";
-import type { RedisPort } from "./server.ts";
+import { type Commands, container, keyless } from "./command.ts";
+import type { RedisPort } from "./redis_port.ts";
 import { bulk, fields, type Reply } from "./reply.ts";
 import type { Session } from "./session.ts";
 
@@ -17,14 +17,14 @@ interface Share {
   readonly port: RedisPort;
 }
 
-/** Returns the slots of the living nodes. The answer is the same whichever node is asked. */
+/** Divides the slots among the living nodes. Every node returns the same result. */
 async function shares({ server }: Session): Promise<readonly Share[]> {
   const ports = [...await server.findPorts()].sort((a, b) => a.node < b.node ? -1 : 1);
   const boundary = (index: number) => Math.floor(index * SLOTS / ports.length);
   return ports.map((port, index) => ({ first: boundary(index), last: boundary(index + 1) - 1, port }));
 }
 
-/** Redis uses ids of 40 hex digits. Those of denamo have 32. */
+/** Returns the id of a node, filled up with zeros: it has 32 hex digits, but clients of Redis expect 40. */
 const idOf = ({ node }: RedisPort) => node.padEnd(40, "0");
 
 function nodeOf({ port }: Share): Reply {
@@ -56,57 +56,40 @@ export function slotOf(key: Uint8Array): number {
 }
 
 const COMMANDS: Commands = {
-  slots: {
-    arity: 2,
-    summary: "Returns the slots of each living node.",
-    run: async (client) =>
-      (await shares(client)).map(({ first, last, port }) => [
-        first,
-        last,
-        [bulk(port.host), port.port, bulk(idOf(port)), []],
-      ]),
-  },
-  shards: {
-    arity: 2,
-    summary: "Returns the slots of each living node, with more details.",
-    run: async (client) =>
-      (await shares(client)).map((share) =>
-        fields({ slots: [share.first, share.last], nodes: [nodeOf(share)] })
-      ),
-  },
-  nodes: {
-    arity: 2,
-    summary: "Returns the slots of each living node as text.",
-    run: async (client) =>
-      bulk(
-        (await shares(client)).map(({ first, last, port }) => {
-          const flags = port.node === client.server.own.node ? "myself,master" : "master";
-          const address = `${port.host}:${port.port}@${port.port}`;
-          return `${idOf(port)} ${address} ${flags} - 0 0 1 connected ${first}-${last}\n`;
-        }).join(""),
-      ),
-  },
-  info: {
-    arity: 2,
-    summary: "Describes the cluster.",
-    async run(client) {
-      const { length } = await shares(client);
-      const lines = {
-        cluster_enabled: 1,
-        cluster_state: client.server.options.about().refusing === null ? "ok" : "fail",
-        cluster_slots_assigned: SLOTS,
-        cluster_slots_ok: SLOTS,
-        cluster_known_nodes: length,
-        cluster_size: length,
-      };
-      return bulk(Object.entries(lines).map(([name, value]) => `${name}:${value}\r\n`).join(""));
-    },
-  },
-  myid: { arity: 2, summary: "Returns the id of this node.", run: ({ server }) => bulk(idOf(server.own)) },
-  keyslot: { arity: 3, summary: "Returns the slot of a key.", run: (_, [key]) => slotOf(key!) },
+  slots: keyless(2, "Returns the slots of each living node.", async (client) => {
+    return (await shares(client)).map(({ first, last, port }) => {
+      return [first, last, [bulk(port.host), port.port, bulk(idOf(port)), []]];
+    });
+  }),
+  shards: keyless(2, "Returns the slots of each living node, with more details.", async (client) => {
+    const found = await shares(client);
+    return found.map((share) => fields({ slots: [share.first, share.last], nodes: [nodeOf(share)] }));
+  }),
+  nodes: keyless(2, "Returns the slots of each living node as text.", async (client) => {
+    const lines = (await shares(client)).map(({ first, last, port }) => {
+      const flags = port.node === client.server.own.node ? "myself,master" : "master";
+      const address = `${port.host}:${port.port}@${port.port}`;
+      return `${idOf(port)} ${address} ${flags} - 0 0 1 connected ${first}-${last}\n`;
+    });
+    return bulk(lines.join(""));
+  }),
+  info: keyless(2, "Describes the cluster.", async (client) => {
+    const { length } = await shares(client);
+    const lines = {
+      cluster_enabled: 1,
+      cluster_state: client.server.options.about().refusing === null ? "ok" : "fail",
+      cluster_slots_assigned: SLOTS,
+      cluster_slots_ok: SLOTS,
+      cluster_known_nodes: length,
+      cluster_size: length,
+    };
+    return bulk(Object.entries(lines).map(([name, value]) => `${name}:${value}\r\n`).join(""));
+  }),
+  myid: keyless(2, "Returns the id of this node.", ({ server }) => bulk(idOf(server.own))),
+  keyslot: keyless(3, "Returns the slot of a key.", (_, [key]) => slotOf(key!)),
 };
 
 export const CLUSTER: Commands = {
   cluster: container("cluster", "Lets Cluster clients find the living nodes.", COMMANDS),
-  asking: { arity: 1, summary: "Does nothing: no slot ever moves.", run: () => "OK" },
+  asking: keyless(1, "Does nothing: no slot ever moves.", () => "OK"),
 };

@@ -2,13 +2,13 @@
  * How the commands of the Redis port read and write collections: hashes, sets and sorted sets.
  *
  * Each field of a hash, and each member of a set, is an item of its own (`actors/objects/stored_key.ts`). So concurrent
- * updates of different items all stay. The value of an item is the value of the field, nothing for a member of a set,
- * and the score as text for a member of a sorted set. A collection exists while it has an item.
+ * updates of different items all stay. The value of an item is the value of the field in a hash, the score as text in
+ * a sorted set, and empty in a set. A collection exists while it has an item.
  *
- * All items of a collection expire at the same time: a new item takes over the time from an existing one.
+ * All items of a collection expire at the same time: a new item gets the expiry time of an existing one.
  */
 
-import type { Change, Expiry } from "../../actors/lead/change.ts";
+import { type Change, type Expiry, expiryOf } from "../../actors/lead/change.ts";
 import type { ChangeOutcome } from "../../actors/lead/protocol.ts";
 import { type ListedItems, MOST_LISTED } from "../../actors/listing/protocol.ts";
 import { youngest } from "../../actors/objects/conflicts.ts";
@@ -20,9 +20,9 @@ import { LIMITS } from "../../actors/runtime/limits.ts";
 import { ARGUMENT_OVERHEAD_BYTES, latin1 } from "./command_reader.ts";
 import { ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
-import { expiryOf, read, resultOf, written } from "./store.ts";
+import { read, resultOf, written } from "./store.ts";
 
-/** The types of collections, with the types of their items. `items` are those of `client.items`. */
+/** Maps each type of collection to the type of its items. Native clients write the type `items` with `client.items`. */
 const COLLECTION_TYPES = {
   items: ITEM_TYPES.items,
   hash: ITEM_TYPES.hash,
@@ -32,10 +32,10 @@ const COLLECTION_TYPES = {
 
 export type CollectionType = keyof typeof COLLECTION_TYPES;
 
-/** An item with its youngest value. */
+/** An item of a collection, with its youngest value. */
 export interface Item extends SiblingValue {
   readonly name: Uint8Array;
-  /** The context of the read; see {@link Collection.remove}. */
+  /** The context of the read that returned this item. {@link Collection.remove} needs it. */
   readonly context: Uint8Array;
 }
 
@@ -45,14 +45,14 @@ export type Condition = (Change & { kind: "set" })["when"];
 /** The error of Redis for a command that does not fit the type of the key. */
 export const WRONG_TYPE = "WRONGTYPE Operation against a key holding the wrong kind of value";
 
-/** The first look for an item asks for this many, and each further one for this many times more. */
+/** The first page that {@link Collection.first} reads has `FIRST` items. Later pages grow by the factor `GROWTH`. */
 const FIRST = 1, GROWTH = 8;
 const ZERO_IF_ABSENT = { kind: "set", value: encodeUtf8("0"), when: "absent", keepsExpiry: false } as const;
 const NO_BYTES = new Uint8Array(0);
 
 /** A hash, a set or a sorted set. It need not exist. */
 export class Collection {
-  /** When new items expire. Undefined before the first new item. */
+  /** When new items expire. Undefined until the first new item is written. */
   #expiry: Promise<Expiry> | undefined;
 
   constructor(readonly client: Session, readonly key: Uint8Array, readonly type: CollectionType) {}
@@ -61,7 +61,7 @@ export class Collection {
     return youngest(await this.#read(name));
   }
 
-  /** Returns the old value; null if the item is new. Throws if the key has a value of another type. */
+  /** Write an item of the collection if `when` holds. Returns the old value. Throws if the key has another type. */
   async set(
     name: Uint8Array,
     value: Uint8Array,
@@ -79,18 +79,18 @@ export class Collection {
     return { old, isWritten: true };
   }
 
-  /** Write an item, whatever values it has, and let it expire at this time. */
+  /** Write an item of the collection without a condition, and set when it expires. */
   async write(name: Uint8Array, value: Uint8Array, expiry: Expiry): Promise<void> {
     const { server, user } = this.client;
     await written(this.client, server.requests.replace(user, this.#storedOf(name), value, expiry));
   }
 
-  /** Add a decimal number to an item. Returns the sum. `isWhole`: both must be integers of 64 bits. */
+  /** Add `amount` to the number in an item. Returns the sum. With `isWhole`, both numbers must be 64-bit integers. */
   async add(name: Uint8Array, amount: string, isWhole = false): Promise<Uint8Array> {
     if (!isWhole && unitsIn(amount) === null) throw new ReplyError("ERR value is not a valid float");
     const present = await this.get(name);
     if (present === null) {
-      // An increment cannot say when its item expires. So the item is created before, if it must expire.
+      // An increment cannot set when the item expires. So an item that must expire is first created with the value 0.
       const expiry = await this.#expiryOfNew();
       if (expiry.expiresMs !== undefined) await this.#change(name, { ...ZERO_IF_ABSENT, ...expiry });
     } else if ((isWhole ? int64In : unitsIn)(latin1(present.value)) === null) {
@@ -100,20 +100,20 @@ export class Collection {
     return (await this.#change(name, { kind: "increment", amount, isWhole })).answer!;
   }
 
-  /** Delete an item. Returns whether it existed. If another client writes the item at the same time, it stays. */
+  /** Delete an item of the collection. Returns whether it existed. A value that is written at the same time stays. */
   async delete(name: Uint8Array): Promise<boolean> {
     const { values, context } = await this.#read(name);
     if (values.length > 0) await this.remove({ name, context });
     return values.length > 0;
   }
 
-  /** Delete the values of an item that a read has returned. */
+  /** Delete the values of an item that a read has returned. Values that were written after the read stay. */
   async remove({ name, context }: Pick<Item, "name" | "context">): Promise<void> {
     const { server, user } = this.client;
     await written(this.client, server.requests.put(user, this.#storedOf(name), null, { context }));
   }
 
-  /** Delete an item at the lead of its key. Only one client gets true, unless nodes cannot reach each other. */
+  /** Delete an item. Of several simultaneous calls, only one returns true, unless nodes cannot reach each other. */
   async take(name: Uint8Array): Promise<boolean> {
     return (await this.#change(name, { kind: "delete" })).isWritten;
   }
@@ -128,7 +128,7 @@ export class Collection {
     return null;
   }
 
-  /** Read all items. Throws if they are too large, or if there are none and the key has a value of another type. */
+  /** Read the whole collection. Throws if it is too large, or if it is empty and the key has another type. */
   async all(): Promise<readonly Item[]> {
     const all: Item[] = [];
     let sizeBytes = 0;
@@ -139,7 +139,7 @@ export class Collection {
       }
       if (sizeBytes > LIMITS.clientOutputMaxBytes) {
         throw new ReplyError(
-          `ERR the ${this.type} is too large to read at once; use a command that scans it`,
+          `ERR the ${this.type} is too large to read at once; use HSCAN, SSCAN or ZSCAN`,
         );
       }
     }
@@ -147,7 +147,7 @@ export class Collection {
     return all;
   }
 
-  /** Count the items. Throws like {@link Collection.all}, whatever their size is. */
+  /** Count the items of the collection. Throws if there are none and the key has a value of another type. */
   async count(): Promise<number> {
     let count = 0;
     for await (const items of this.pages()) count += items.length;
@@ -155,7 +155,7 @@ export class Collection {
     return count;
   }
 
-  /** Read the items in the order of their names, a page at a time. The first page has at most `most`. */
+  /** Read the collection in the order of the items' names, in pages that grow. The first has at most `most` items. */
   async *pages(most: number = MOST_LISTED): AsyncGenerator<readonly Item[], void> {
     for (let from: Uint8Array | null = NO_BYTES; from !== null; most *= GROWTH) {
       const page: ItemPage = await this.page(from, most);
@@ -164,7 +164,7 @@ export class Collection {
     }
   }
 
-  /** Read the next items, from the name `from` on. */
+  /** Read a page of the collection that begins with the item `from` or, if `from` is null, with the first item. */
   async page(from: Uint8Array | null, most: number = MOST_LISTED): Promise<ItemPage> {
     const { server, user } = this.client;
     const listed: ListedItems = resultOf(
@@ -192,7 +192,7 @@ export class Collection {
     return this.#expiry ??= this.#findExpiry();
   }
 
-  /** Returns when the items expire. Throws like {@link Collection.checkType}. */
+  /** Returns when the items of the collection expire. Throws like {@link Collection.checkType}. */
   async #findExpiry(): Promise<Expiry> {
     const item = await firstItem(this.client, this.key);
     if (item?.type === this.type) return expiryOf(item);
@@ -223,12 +223,12 @@ interface ItemPage {
   readonly next: Uint8Array | null;
 }
 
-/** Returns one collection of each type. */
+/** Returns all collections that a key can have: one of each type. */
 export function collectionsOf(client: Session, key: Uint8Array): readonly Collection[] {
   return (Object.keys(COLLECTION_TYPES) as CollectionType[]).map((type) => new Collection(client, key, type));
 }
 
-/** Returns the first item of a key, whatever collection it belongs to; null if the key has no items. */
+/** Returns the first item in any collection of a key; null if the key has no items. */
 export async function firstItem(
   { server, user }: Session,
   key: Uint8Array,

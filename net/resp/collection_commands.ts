@@ -6,11 +6,10 @@ import {
   type Commands,
   integerIn,
   KEY,
-  patternIn,
+  scanOptionsIn,
   SYNTAX_ERROR,
   word,
 } from "./command.ts";
-import { MOST_LISTED } from "../../actors/listing/protocol.ts";
 import type { SiblingValue } from "../../actors/objects/object.ts";
 import { Collection, type CollectionType, type Item } from "./collection.ts";
 import { gather, MOST_KEYS } from "./gather.ts";
@@ -21,15 +20,14 @@ import type { Session } from "./session.ts";
 
 /** A command whose first argument is the key of a collection. */
 export interface CollectionCommand extends Pick<Command, "arity" | "isWrite" | "summary"> {
-  /** Whether the command reads all items. */
   readonly readsAll?: boolean;
   /** Run the command. `parameters` are the arguments after the key. */
   run(collection: Collection, parameters: Arguments, client: Session): Reply | Promise<Reply>;
 }
 
-/** A command that reads all items counts as this many keys, so that one connection does not fill the memory. */
+/** Reading a whole collection may need much memory. So it counts as this many keys for {@link MOST_KEYS}. */
 const ALL_ITEMS = MOST_KEYS / 4;
-/** The most items that a client can get at random. They may repeat. */
+/** A client may ask for at most this many random items if they may repeat (in Redis, a negative count). */
 const MOST_RANDOM = 1_000_000;
 
 /** Make the table of commands for one type of collections. */
@@ -45,7 +43,7 @@ export function commandsFor(type: CollectionType, commands: Record<string, Colle
   );
 }
 
-/** Run a task for each entry, side by side. Tasks for items with the same name run one after the other. */
+/** Run a task for each entry, side by side. Tasks for entries with the same name run one after the other. */
 export function each<T, R>(
   entries: readonly T[],
   nameOf: (entry: T) => Uint8Array,
@@ -55,7 +53,7 @@ export function each<T, R>(
   return gather(entries, (entry) => order.run([nameOf(entry)], () => task(entry)));
 }
 
-/** Returns pairs as a list. Version 2 of the protocol has the parts of all pairs in one list. */
+/** Returns pairs as a reply: a list of pairs or, in version 2 of the protocol, one flat list. */
 export function pairs(client: Session, items: readonly (readonly Reply[])[]): Reply {
   return client.protocol === 3 ? items : items.flat();
 }
@@ -66,43 +64,40 @@ export function countIn(argument: Uint8Array): number {
   return count;
 }
 
+export function writing(arity: number, summary: string, run: CollectionCommand["run"]): CollectionCommand {
+  return { arity, isWrite: true, summary, run };
+}
+
 export function counting(summary: string): CollectionCommand {
   return { arity: 2, readsAll: true, summary, run: (collection) => collection.count() };
 }
 
-/** Make the command that reads one item. `shown` turns it into the reply. */
+/** Make the command that reads one item of a collection. `shown` turns the item into the reply. */
 export function reading(summary: string, shown: (item: SiblingValue | null) => Reply): CollectionCommand {
   return { arity: 3, summary, run: async (collection, [name]) => shown(await collection.get(name!)) };
 }
 
-/** Like {@link reading}, for several items. */
+/** Make the command that reads several items of a collection. `shown` turns an item into its part of the reply. */
 export function readingSome(summary: string, shown: (item: SiblingValue | null) => Reply): CollectionCommand {
   const run = (collection: Collection, names: Arguments) =>
     gather(names, async (name) => shown(await collection.get(name)));
   return { arity: -3, summary, run };
 }
 
-/** Make the command that reads all items. */
 export function readingAll(summary: string, shown: (items: readonly Item[]) => Reply): CollectionCommand {
   return { arity: 2, readsAll: true, summary, run: async (collection) => shown(await collection.all()) };
 }
 
-/** Make the command that deletes items. */
 export function deleting(summary: string): CollectionCommand {
-  return {
-    arity: -3,
-    isWrite: true,
-    summary,
-    async run(collection, names) {
-      const existed = await each(names, (name) => name, (name) => collection.delete(name));
-      const count = existed.filter(Boolean).length;
-      if (count === 0) await collection.checkType();
-      return count;
-    },
-  };
+  return writing(-3, summary, async (collection, names) => {
+    const existed = await each(names, (name) => name, (name) => collection.delete(name));
+    const count = existed.filter(Boolean).length;
+    if (count === 0) await collection.checkType();
+    return count;
+  });
 }
 
-/** Make the command that returns the items a page at a time. `shown` returns what the reply has for an item. */
+/** Make the command that lists a collection a page at a time. `shown` turns an item into its part of the reply. */
 export function scanning(summary: string, shown: (item: Item) => readonly Reply[]): CollectionCommand {
   return {
     arity: -3,
@@ -110,26 +105,18 @@ export function scanning(summary: string, shown: (item: Item) => readonly Reply[
     async run(collection, [given, ...options], { server: { cursors } }) {
       const cursor = integerIn(given, "ERR invalid cursor");
       if (cursor < 0) throw new ReplyError("ERR invalid cursor");
-      let pattern: Uint8Array | null = null;
-      let most = MOST_LISTED; // the default of Redis, 10, would take many more messages between nodes
-      for (let at = 0; at < options.length; at += 2) {
-        const value = options[at + 1];
-        const option = value === undefined ? "" : word(options[at]);
-        if (option === "match") pattern = patternIn(value!);
-        else if (option === "count") most = integerIn(value);
-        else throw new ReplyError(SYNTAX_ERROR);
-      }
+      const { pattern, most } = scanOptionsIn(options, ["match", "count"]);
       if (most < 1) throw new ReplyError(SYNTAX_ERROR);
       const { items, next } = await collection.page(cursors.placeOf(cursor)?.after ?? null, most);
       if (cursor === 0 && items.length === 0 && next === null) await collection.checkType();
       const following = next === null ? 0 : cursors.cursorOf({ partition: 0, after: next });
-      const found = items.filter(({ name }) => pattern === null || matches(pattern, name));
+      const found = items.filter(({ name }) => matches(pattern, name));
       return [bulk(String(following)), found.flatMap(shown)];
     },
   };
 }
 
-/** Make the command that returns random items. With the word `option`, the client also gets their values. */
+/** Make the command that returns random items of a collection, and with `option` (such as WITHVALUES) their values. */
 export function choosing(
   summary: string,
   option: string | null = null,
@@ -167,8 +154,9 @@ export function shuffled(items: readonly Item[], { server: { environment: { rand
 }
 
 /**
- * Delete up to `count` of the items, beginning with the first. Returns those that no other client has got. If a node
- * fails after some items were deleted, still returns them: with an error they would be lost.
+ * Delete up to `count` of the given items, beginning with the first. Returns the deleted items, without those that
+ * another client has deleted first. If a node fails after some items were deleted, returns these items and no error.
+ * Otherwise no client would ever get them.
  */
 export async function taken<T extends Item>(
   collection: Collection,

@@ -42,7 +42,7 @@ Deno.test("concurrent updates of different items at different nodes all stay, an
   });
 });
 
-Deno.test("a new item expires together with the others, however it is written", async () => {
+Deno.test("a new item of a hash or set expires together with the old items, whichever command writes it", async () => {
   await simulated(5, async (connect, cluster) => {
     const client = await connect(0);
     const ask = (commands: string) => client.pipeline(commands.split("|"));
@@ -76,7 +76,7 @@ Deno.test("a set with more members than a page is scanned and counted completely
   });
 });
 
-Deno.test("each member is popped by only one client", async () => {
+Deno.test("if several clients pop members of the same set at the same time, each member goes to only one client", async () => {
   await simulated(3, async (connect) => {
     const clients = await Promise.all([0, 1, 2].map(connect));
     const all = Array.from({ length: 12 }, (_, i) => `m${i}`);
@@ -90,7 +90,7 @@ Deno.test("each member is popped by only one client", async () => {
   });
 });
 
-Deno.test("the greatest score stays if several clients set one with GT at the same time", async () => {
+Deno.test("if several clients set a score with ZADD GT at the same time, the greatest score stays", async () => {
   await simulated(4, async (connect) => {
     const clients = await Promise.all([0, 1, 2].map(connect));
     const scores = [7, 3, 9, 1, 8];

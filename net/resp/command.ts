@@ -1,6 +1,8 @@
 /** A command of the Redis port, and functions that read its arguments. */
 
+import { MOST_LISTED } from "../../actors/listing/protocol.ts";
 import { int64In } from "../../actors/objects/decimal.ts";
+import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import { latin1 } from "./command_reader.ts";
 import { type Reply, ReplyError } from "./reply.ts";
@@ -9,39 +11,59 @@ import type { Session } from "./session.ts";
 /** The arguments of a command, without its name. */
 export type Arguments = readonly Uint8Array[];
 
+/**
+ * Which arguments are keys: the positions of the first and the last key, and the distance from one key to the next. The
+ * name of the command has position 0, and the last argument has position -1.
+ */
+export type Keys = readonly [first: number, last: number, step: number];
+
 /** One command, or one subcommand. */
 export interface Command {
-  /** The number of arguments, with the name of the command. If it is negative, there may be more (as in Redis). */
+  /** The number of arguments, including the name of the command. As in Redis, -3 means three or more. */
   readonly arity: number;
-  /**
-   * Which arguments are keys: the positions of the first and the last one, and the distance between two. The name of
-   * the command has position 0, and the last argument -1. Absent if the command has no keys.
-   */
-  readonly keys?: readonly [first: number, last: number, step: number];
-  /** How many keys the command counts as, if these are not the keys themselves. A collection may have many items. */
+  /** Absent if the command has no keys. */
+  readonly keys?: Keys;
+  /** How many keys the command counts as, for the limit `MOST_KEYS` (`gather.ts`). Default: the number of its keys. */
   keyCount?(parameters: Arguments): number;
   /** Whether the command changes keys. */
   readonly isWrite?: boolean;
   /** Whether the command also runs before the client has logged in. */
   readonly isOpen?: boolean;
-  /** Whether the command runs as soon as it arrives, also between MULTI and EXEC. */
+  /** Whether the command runs as soon as it arrives, even between MULTI and EXEC. */
   readonly isImmediate?: boolean;
   /**
-   * Whether the command runs after the replies to all earlier commands of its connection, and before all later ones. It
-   * may concern all keys, or change the connection: its user, its protocol or its subscriptions.
+   * Whether the command runs after all earlier commands of its connection have ended, and before all later ones begin.
+   * Commands need this if they use all keys, or change the connection, such as its user.
    */
   readonly runsAlone?: boolean;
   readonly summary: string;
-  /** The subcommands. `run` is then only called if the subcommand is missing. */
+  /** The subcommands. If there are some, `run` is called only when the client names no subcommand. */
   readonly subcommands?: Commands;
-  /** Run the command. An error reply is returned, thrown, or the reason of a rejection. */
+  /** Run the command. It may return an error reply, throw it, or reject with it. */
   run(client: Session, parameters: Arguments): Reply | Promise<Reply>;
 }
 
-/** The {@link Command.keys} of a command whose first argument is its only key. */
-export const KEY = [1, 1, 1] as const;
+/** The first argument is the only key. */
+export const KEY: Keys = [1, 1, 1];
+/** All arguments are keys. */
+export const ALL_KEYS: Keys = [1, -1, 1];
 
 export type Commands = Readonly<Record<string, Command>>;
+
+/** Make a command that uses no keys. */
+export function keyless(arity: number, summary: string, run: Command["run"]): Command {
+  return { arity, summary, run };
+}
+
+/** Make a command that reads keys. By default, its first argument is its only key. */
+export function reads(arity: number, summary: string, run: Command["run"], keys: Keys = KEY): Command {
+  return { arity, keys, summary, run };
+}
+
+/** Like {@link reads}, for a command that changes keys. */
+export function writes(arity: number, summary: string, run: Command["run"], keys: Keys = KEY): Command {
+  return { arity, keys, isWrite: true, summary, run };
+}
 
 export function container(name: string, summary: string, subcommands: Commands): Command {
   return { arity: -2, summary, subcommands, run: (_, [given]) => unknownSubcommand(name, given!) };
@@ -56,12 +78,12 @@ export function unknownSubcommand(command: string, given: Uint8Array): ReplyErro
 export const SYNTAX_ERROR = "ERR syntax error";
 export const NOT_AN_INTEGER = "ERR value is not an integer or out of range";
 
-/** Returns the argument in lower case, if it is the name of an option. */
+/** Returns an argument in lower case, to compare it with names; "" if it is missing, or too long for a name. */
 export function word(argument: Uint8Array | undefined): string {
   return argument === undefined || argument.length > 32 ? "" : latin1(argument).toLowerCase();
 }
 
-/** Comparing keys with a huge pattern would take minutes. */
+/** Returns a pattern for keys. Throws if it is too long, because comparing keys with it could take minutes. */
 export function patternIn(argument: Uint8Array): Uint8Array {
   if (argument.length <= LIMITS.keyBytes) return argument;
   throw new ReplyError(`ERR the pattern has ${argument.length} bytes, the limit is ${LIMITS.keyBytes}`);
@@ -73,9 +95,28 @@ export function int64Argument(argument: Uint8Array | undefined, message: string 
   return number;
 }
 
-/** Numbers that JavaScript would have to round are refused. */
+/** Read an integer. Throws if it is so large that JavaScript would round it. */
 export function integerIn(argument: Uint8Array | undefined, message: string = NOT_AN_INTEGER): number {
   const number = Number(int64Argument(argument, message));
   if (!Number.isSafeInteger(number)) throw new ReplyError(message);
   return number;
+}
+
+/** The pattern that matches every key. */
+export const EVERY_KEY: Uint8Array = encodeUtf8("*");
+
+/** Read the options of SCAN and similar commands. `known`: the options that the command has. */
+export function scanOptionsIn(options: Arguments, known: readonly string[]) {
+  let pattern = EVERY_KEY;
+  let most = MOST_LISTED; // the default of Redis, 10, would take many more messages between nodes
+  let type: string | null = null;
+  for (let at = 0; at < options.length; at += 2) {
+    const value = options[at + 1];
+    const option = word(options[at]);
+    if (value === undefined || !known.includes(option)) throw new ReplyError(SYNTAX_ERROR);
+    if (option === "match") pattern = patternIn(value);
+    else if (option === "count") most = integerIn(value);
+    else type = word(value);
+  }
+  return { pattern, most, type };
 }

@@ -4,19 +4,16 @@
  * A command is an array of byte strings: `*2\r\n$3\r\nGET\r\n$3\r\nfoo\r\n`. A person with a plain TCP connection may
  * also type `GET foo`, an inline command (https://redis.io/docs/latest/develop/reference/protocol-spec/).
  *
- * A length in the stream is never believed before it was compared with a limit, and memory grows only with the bytes
- * that have arrived. Error messages are those of Redis, because clients and people know them.
- *
- * @module
+ * Each length in the stream is compared with a limit before it is used, and memory grows only with the bytes that have
+ * arrived. Error messages are those of Redis, because clients and people know them.
  */
 
 import { Buffer } from "node:buffer";
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import { Slab } from "../../actors/runtime/slab.ts";
 
-/** The stream is not valid, so that the place of the next command is not known. The connection must be closed. */
+/** The stream is not valid. The connection must be closed, because nobody knows where the next command begins. */
 export class ProtocolError extends Error {
-  /** Always `ProtocolError`. */
   override readonly name = "ProtocolError";
   constructor(problem: string) {
     super(`Protocol error: ${problem}`);
@@ -25,17 +22,18 @@ export class ProtocolError extends Error {
 
 const SMALLEST_BUFFER_BYTES = 4 * 1024;
 const LARGEST_BUFFER_BYTES = 64 * 1024;
-/** The longest inline command. */
 const INLINE_BYTES = 64 * 1024;
-/** The longest line with a length. A number needs much less. */
+/** The most bytes of a line that holds only a length, such as `$3`. A valid length needs much less. */
 const LENGTH_LINE_BYTES = 32;
-/** Before a client has logged in, its commands may have this many arguments of this size (as in Redis). */
+/** The most arguments in a command of a client that has not logged in, and the most bytes of each, as in Redis. */
 const STRANGER_ARGUMENTS = 10;
 const STRANGER_ARGUMENT_BYTES = 16 * 1024;
-/** The memory that one argument takes in addition to its bytes. It limits the number of arguments. */
+/** The memory that an argument takes besides its bytes. Counting it limits the number of empty arguments. */
 export const ARGUMENT_OVERHEAD_BYTES = 128;
 
-const CR = 13, LF = 10, STAR = 42, DOLLAR = 36;
+const CR = 13, LF = 10, STAR = 42, DOLLAR = 36, MINUS = 45, ZERO = 48;
+/** The most digits of a length. JavaScript would round some longer numbers. */
+const MOST_DIGITS = 15;
 
 /**
  * Cuts a byte stream into commands. Read bytes into {@link CommandReader.space}, report their number with
@@ -55,7 +53,7 @@ const CR = 13, LF = 10, STAR = 42, DOLLAR = 36;
  * ```
  */
 export class CommandReader {
-  /** Whether the client has logged in, or need not log in. Before that, its commands must be small. */
+  /** Whether the client has logged in, or need not log in. If false, its commands must be small. */
   isTrusted = true;
   readonly #slab = new Slab(LARGEST_BUFFER_BYTES, 4 * 1024);
   #bytes = new Uint8Array(SMALLEST_BUFFER_BYTES);
@@ -63,14 +61,14 @@ export class CommandReader {
   #end = 0;
   /** The arguments of the current command that were read already. */
   #arguments: Uint8Array[] = [];
-  /** How many arguments of the current command are missing. */
+  /** How many arguments of the current command were not read yet. */
   #missing = 0;
   /** The size of the next argument; -1 while it is not known. */
   #argumentBytes = -1;
   /** The memory that the current command takes. */
   #commandBytes = 0;
 
-  /** Returns the place for the next bytes. It has room for at least one byte. */
+  /** Returns the buffer for the next bytes of the stream. It has room for at least one byte. */
   space(): Uint8Array<ArrayBuffer> {
     const { length } = this.#bytes;
     if (this.#at === this.#end) {
@@ -92,10 +90,7 @@ export class CommandReader {
     if (this.#end === this.#bytes.length && this.#at === 0 && this.#end < LARGEST_BUFFER_BYTES) this.#grow();
   }
 
-  /**
-   * Returns the next command: its name and its arguments. Null if more bytes are needed. Throws a {@link ProtocolError}
-   * if the stream is not valid.
-   */
+  /** Returns the name and the arguments of the next command; null if more bytes are needed. @throws {ProtocolError} */
   next(): Uint8Array[] | null {
     for (;;) {
       if (this.#missing === 0) {
@@ -107,7 +102,7 @@ export class CommandReader {
         }
         const count = this.#length("too big mbulk count string", "invalid multibulk length");
         if (count === null) return null;
-        if (count <= 0) continue; // Redis ignores empty commands, too
+        if (count <= 0) continue; // ignore empty commands, as Redis does
         if (!this.isTrusted && count > STRANGER_ARGUMENTS) {
           throw new ProtocolError("unauthenticated multibulk length");
         }
@@ -121,7 +116,6 @@ export class CommandReader {
     }
   }
 
-  /** Read one argument. Returns false if more bytes are needed. */
   #argument(): boolean {
     if (this.#argumentBytes < 0) {
       if (this.#at === this.#end) return false;
@@ -159,17 +153,25 @@ export class CommandReader {
   #length(tooLong: string, invalid: string): number | null {
     const end = this.#lineEnd(LENGTH_LINE_BYTES, tooLong);
     if (end === null) return null;
-    const text = latin1(this.#bytes.subarray(this.#at + 1, end));
-    if (!/^-?\d{1,15}$/.test(text)) throw new ProtocolError(invalid);
+    const isNegative = this.#bytes[this.#at + 1] === MINUS;
+    const first = this.#at + (isNegative ? 2 : 1);
+    let number = 0;
+    for (let at = first; at < end; at++) {
+      const digit = this.#bytes[at]! - ZERO;
+      if (digit < 0 || digit > 9) throw new ProtocolError(invalid);
+      number = 10 * number + digit;
+    }
+    if (end === first || end - first > MOST_DIGITS) throw new ProtocolError(invalid);
     this.#at = end + 2;
-    return Number(text);
+    return isNegative ? -number : number;
   }
 
   /** Returns the position of the line's end (`\r\n`); null if it has not arrived yet. */
   #lineEnd(mostBytes: number, tooLong: string): number | null {
-    const end = this.#bytes.subarray(0, this.#end).indexOf(LF, this.#at);
-    if ((end < 0 ? this.#end : end) - this.#at > mostBytes) throw new ProtocolError(tooLong);
-    if (end < 0) return null;
+    let end = this.#at;
+    while (end < this.#end && this.#bytes[end] !== LF && end - this.#at <= mostBytes) end++;
+    if (end - this.#at > mostBytes) throw new ProtocolError(tooLong);
+    if (end === this.#end) return null;
     if (this.#bytes[end - 1] !== CR) throw new ProtocolError("a line must end with CR LF");
     return end - 1;
   }
@@ -177,7 +179,7 @@ export class CommandReader {
   /** Read an inline command. Returns null if its line is not complete, and an empty array for an empty line. */
   #inline(): Uint8Array[] | null {
     const first = this.#bytes[this.#at]!;
-    // A handshake of TLS, for example.
+    // The line does not begin with a printable character. Perhaps the client has begun a TLS handshake.
     if (first < 32 && first !== CR && first !== LF || first > 126) {
       throw new ProtocolError(`expected a Redis command, got the byte ${first}`);
     }
@@ -188,7 +190,7 @@ export class CommandReader {
     if (end < 0) return null;
     const line = latin1(this.#bytes.subarray(this.#at, end)).replace(/\r$/, "");
     this.#at = end + 1;
-    // Never run a command that a web page made a browser send.
+    // A web page can make a browser send an HTTP request to this port. Its lines must not run as commands.
     if (/ HTTP\/\d/.test(line)) throw new ProtocolError("this port speaks the Redis protocol, not HTTP");
     return splitLine(line).map((text) => Uint8Array.from(text, (character) => character.charCodeAt(0)));
   }
@@ -230,11 +232,10 @@ function splitLine(line: string): string[] {
   return parts;
 }
 
-/** Turn bytes into a text with one character for each byte. */
 export function latin1(bytes: Uint8Array): string {
   if (bytes.length > 64) return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
   let text = "";
-  for (const byte of bytes) text += String.fromCharCode(byte); // faster for a short text
+  for (const byte of bytes) text += String.fromCharCode(byte); // faster than a `Buffer` for a short text
   return text;
 }
 

@@ -56,7 +56,7 @@ Deno.test("an inline command is split at spaces, and quotes keep an argument tog
   assertEquals(read(encodeUtf8("GET caf\u00e0\n"))[0]![1]!.length, 5);
 });
 
-Deno.test("FAULTS 2, 4, 16: a stream that is not valid is refused with the message of Redis", () => {
+Deno.test("FAULTS 2, 4, 16: an invalid stream is refused with the same error message as in Redis", () => {
   const cases: readonly (readonly [text: string, problem: string])[] = [
     ["*x\r\n", "invalid multibulk length"],
     ["*99999999\r\n", "invalid multibulk length"],

@@ -9,6 +9,7 @@ import {
   type Commands,
   container,
   integerIn,
+  keyless,
   SYNTAX_ERROR,
   word,
 } from "./command.ts";
@@ -18,7 +19,7 @@ import type { Session } from "./session.ts";
 /** The version of Redis whose commands this port follows. Some clients refuse older ones. */
 export const REDIS_VERSION = "7.2.0";
 
-/** The name of a connection or a library may not contain spaces, because CLIENT LIST separates its fields with them. */
+/** Read the name of a connection or a library. Spaces are refused, because CLIENT LIST puts them between its fields. */
 function nameIn(argument: Uint8Array, what: string): string {
   const name = decodeUtf8(argument);
   if (!/^[!-~]*$/.test(name)) {
@@ -32,7 +33,7 @@ function nameIn(argument: Uint8Array, what: string): string {
 
 function logIn(client: Session, name: string, password: string): void {
   const { server } = client;
-  if (!server.hasUsers) {
+  if (!server.options.hasUsers) {
     throw new ReplyError(
       "ERR AUTH <password> called without any password configured for the default user. " +
         "Are you sure your configuration is correct?",
@@ -52,7 +53,7 @@ function logIn(client: Session, name: string, password: string): void {
   if (others.length >= limit) {
     throw new ReplyError(`ERR user ${user.name} has reached the limit of ${limit} connections to this node`);
   }
-  client.logIn(user);
+  client.setUser(user);
 }
 
 function hello(client: Session, [version, ...options]: Arguments): Reply {
@@ -93,7 +94,7 @@ function hello(client: Session, [version, ...options]: Arguments): Reply {
   });
 }
 
-/** Returns the line of a client in CLIENT LIST. */
+/** Returns the line that describes a client in CLIENT LIST. */
 function lineOf(client: Session): string {
   const { id, remote, name, idleMs, protocol, user, library } = client;
   const idleS = Math.floor(idleMs / 1_000);
@@ -103,49 +104,31 @@ function lineOf(client: Session): string {
 }
 
 const CLIENT: Commands = {
-  id: { arity: 2, summary: "Returns the number of the connection.", run: ({ id }) => id },
-  getname: {
-    arity: 2,
-    summary: "Returns the name of the connection.",
-    run: ({ name }) => name === "" ? null : bulk(name),
-  },
-  setname: {
-    arity: 3,
-    summary: "Gives the connection a name.",
-    run(client, [name]) {
-      client.name = nameIn(name!, "Client names");
-      return "OK";
-    },
-  },
-  setinfo: {
-    arity: 4,
-    summary: "Tells which library the client uses.",
-    run({ library }, [option, value]) {
-      const name = word(option);
-      if (name !== "lib-name" && name !== "lib-ver") {
-        throw new ReplyError(`ERR Unrecognized option '${name}'`);
-      }
-      library.set(name, nameIn(value!, name));
-      return "OK";
-    },
-  },
-  info: { arity: 2, summary: "Describes the connection.", run: (client) => bulk(`${lineOf(client)}\n`) },
-  list: {
-    arity: -2,
-    summary: "Describes all connections of this node.",
-    run({ server, user }) {
-      // The list has the names and addresses of other users.
-      if (user !== null && !mayDo(user, "admin")) {
-        throw new ReplyError(`NOPERM user ${user.name} may not list the connections`);
-      }
-      return bulk([...server.sessions].map((client) => `${lineOf(client)}\n`).join(""));
-    },
-  },
-  "no-evict": { arity: 3, summary: "Does nothing: no connection is evicted.", run: () => "OK" },
-  "no-touch": { arity: 3, summary: "Does nothing: reads leave no trace.", run: () => "OK" },
+  id: keyless(2, "Returns the number of the connection.", ({ id }) => id),
+  getname: keyless(2, "Returns the name of the connection.", ({ name }) => name === "" ? null : bulk(name)),
+  setname: keyless(3, "Gives the connection a name.", (client, [name]) => {
+    client.name = nameIn(name!, "Client names");
+    return "OK";
+  }),
+  setinfo: keyless(4, "Tells which library the client uses.", ({ library }, [option, value]) => {
+    const name = word(option);
+    if (name !== "lib-name" && name !== "lib-ver") throw new ReplyError(`ERR Unrecognized option '${name}'`);
+    library.set(name, nameIn(value!, name));
+    return "OK";
+  }),
+  info: keyless(2, "Describes the connection.", (client) => bulk(`${lineOf(client)}\n`)),
+  list: keyless(-2, "Describes all connections of this node.", ({ server, user }) => {
+    // The list has the names and addresses of other users, which only administrators may see.
+    if (user !== null && !mayDo(user, "admin")) {
+      throw new ReplyError(`NOPERM user ${user.name} may not list the connections`);
+    }
+    return bulk([...server.sessions].map((client) => `${lineOf(client)}\n`).join(""));
+  }),
+  "no-evict": keyless(3, "Does nothing: no connection is evicted.", () => "OK"),
+  "no-touch": keyless(3, "Does nothing: reads leave no trace.", () => "OK"),
 };
 
-/** How many channels, and how many patterns, a connection may subscribe to. Sentinel clients need a few. */
+/** The most channels, and the most patterns, to which a connection can subscribe. */
 const MOST_SUBSCRIPTIONS = 1_000;
 
 type Kind = keyof Session["subscriptions"];
@@ -165,7 +148,7 @@ function subscription(kind: Kind, verb: string, isWanted: boolean): Command {
       }
       const all = names.length > 0 ? names.map(decodeUtf8) : [...subscriptions[kind]];
       if (isWanted && subscriptions[kind].size + all.length > MOST_SUBSCRIPTIONS) {
-        throw new ReplyError(`ERR a connection has at most ${MOST_SUBSCRIPTIONS} subscriptions of a kind`);
+        throw new ReplyError(`ERR a connection can subscribe to at most ${MOST_SUBSCRIPTIONS} ${kind}`);
       }
       // Each name is confirmed by a message of its own.
       const confirmations = (all.length > 0 ? all : [null]).map((name) => {
@@ -174,44 +157,32 @@ function subscription(kind: Kind, verb: string, isWanted: boolean): Command {
         return new Push([bulk(verb), name === null ? null : bulk(name), total]);
       });
       const last = confirmations.pop()!;
-      for (const confirmation of confirmations) client.push(confirmation);
+      for (const confirmation of confirmations) client.answer(confirmation);
       return last;
     },
   };
 }
 
+/** Make a command that changes the user or the protocol. It also runs before a login, and between MULTI and EXEC. */
+function immediate(arity: number, summary: string, run: Command["run"]): Command {
+  return { arity, isOpen: true, isImmediate: true, runsAlone: true, summary, run };
+}
+
 export const CONNECTION: Commands = {
-  ping: {
-    arity: -1,
-    summary: "Returns PONG, or its argument.",
-    run({ protocol, subscriptions: { channels, patterns } }, [text, ...others]) {
-      if (others.length > 0) throw new ReplyError("ERR wrong number of arguments for 'ping' command");
-      if (protocol === 2 && channels.size + patterns.size > 0) return [bulk("pong"), text ?? bulk("")];
-      return text ?? "PONG";
-    },
-  },
-  echo: { arity: 2, summary: "Returns its argument.", run: (_, [text]) => text! },
-  hello: {
-    arity: -1,
-    isOpen: true,
-    isImmediate: true,
-    runsAlone: true,
-    summary: "Chooses the version of the protocol.",
-    run: hello,
-  },
-  auth: {
-    arity: -2,
-    isOpen: true,
-    isImmediate: true,
-    runsAlone: true,
-    summary: "Logs a user in.",
-    run(client, names) {
-      if (names.length > 2) throw new ReplyError(SYNTAX_ERROR);
-      const [password, user = "default"] = names.map(decodeUtf8).reverse();
-      logIn(client, user, password!);
-      return "OK";
-    },
-  },
+  ping: keyless(-1, "Returns PONG, or its argument.", ({ protocol, subscriptions }, [text, ...others]) => {
+    if (others.length > 0) throw new ReplyError("ERR wrong number of arguments for 'ping' command");
+    const { channels, patterns } = subscriptions;
+    if (protocol === 2 && channels.size + patterns.size > 0) return [bulk("pong"), text ?? bulk("")];
+    return text ?? "PONG";
+  }),
+  echo: keyless(2, "Returns its argument.", (_, [text]) => text!),
+  hello: immediate(-1, "Chooses the version of the protocol.", hello),
+  auth: immediate(-2, "Logs a user in.", (client, names) => {
+    if (names.length > 2) throw new ReplyError(SYNTAX_ERROR);
+    const [password, user = "default"] = names.map(decodeUtf8).reverse();
+    logIn(client, user, password!);
+    return "OK";
+  }),
   quit: {
     arity: -1,
     isOpen: true,
@@ -222,35 +193,24 @@ export const CONNECTION: Commands = {
       return "OK";
     },
   },
-  reset: {
-    arity: 1,
-    isOpen: true,
-    isImmediate: true,
-    runsAlone: true,
-    summary: "Puts the connection into the state that it had at its beginning.",
-    run(client) {
-      client.transaction = null;
-      client.protocol = 2;
-      client.name = "";
-      client.logOut();
-      client.subscriptions.channels.clear();
-      client.subscriptions.patterns.clear();
-      return "RESET";
-    },
-  },
-  select: {
-    arity: 2,
-    summary: "Chooses the database 0, the only one.",
-    run(_, [index]) {
-      if (integerIn(index, "ERR invalid DB index") === 0) return "OK";
-      throw new ReplyError("ERR DB index is out of range: denamo has only the database 0");
-    },
-  },
+  reset: immediate(1, "Puts the connection into the state that it had at its beginning.", (client) => {
+    client.transaction = null;
+    client.protocol = 2;
+    client.name = "";
+    client.setUser(null);
+    client.subscriptions.channels.clear();
+    client.subscriptions.patterns.clear();
+    return "RESET";
+  }),
+  select: keyless(2, "Chooses the database 0, the only one.", (_, [index]) => {
+    if (integerIn(index, "ERR invalid DB index") === 0) return "OK";
+    throw new ReplyError("ERR DB index is out of range: denamo has only the database 0");
+  }),
   client: container("client", "Tells about connections, and names them.", CLIENT),
   subscribe: subscription("channels", "subscribe", true),
   unsubscribe: subscription("channels", "unsubscribe", false),
   psubscribe: subscription("patterns", "psubscribe", true),
   punsubscribe: subscription("patterns", "punsubscribe", false),
-  readonly: { arity: 1, summary: "Does nothing: every node takes every command.", run: () => "OK" },
-  readwrite: { arity: 1, summary: "Does nothing: every node takes every command.", run: () => "OK" },
+  readonly: keyless(1, "Does nothing: every node takes every command.", () => "OK"),
+  readwrite: keyless(1, "Does nothing: every node takes every command.", () => "OK"),
 };

@@ -4,25 +4,25 @@
  */
 
 import { equalBytes } from "../../actors/runtime/bytes.ts";
-import type { Change } from "../../actors/lead/change.ts";
+import { type Change, expiryOf } from "../../actors/lead/change.ts";
 import type { SiblingValue } from "../../actors/objects/object.ts";
 import { Collection, collectionsOf, type CollectionType, firstItem, type Item } from "./collection.ts";
 import { gather } from "./gather.ts";
 import type { Session } from "./session.ts";
-import { change, expiryOf, read, remove } from "./store.ts";
+import { change, read, remove } from "./store.ts";
 
 /** The type of a key, as the command TYPE names it, and when the key expires. */
 export interface Contents extends Pick<SiblingValue, "expiresMs"> {
   readonly type: "string" | CollectionType;
 }
 
-/** Returns null if the key does not exist. */
+/** Returns the type and the expiry time of a key; null if the key does not exist. */
 export async function find(client: Session, key: Uint8Array): Promise<Contents | null> {
   const string = await read(client, key);
   return string === null ? await firstItem(client, key) : { type: "string", ...expiryOf(string) };
 }
 
-/** Do something with every item of a key. Returns whether any of the answers was true. */
+/** Run a task for each item in the collections of a key. Returns whether at least one task has returned true. */
 async function someItem(
   client: Session,
   key: Uint8Array,
@@ -45,12 +45,11 @@ const removeItems = (client: Session, key: Uint8Array) =>
     return true;
   });
 
-/** Delete a key. Returns whether it existed. */
 export async function removeKey(client: Session, key: Uint8Array): Promise<boolean> {
   return (await gather([remove, removeItems], (removed) => removed(client, key))).includes(true);
 }
 
-/** Change when a key expires. Returns false if it does not exist, or if a condition does not hold. */
+/** Change when a key expires. Returns false if the key does not exist, or the condition in `expire` does not hold. */
 export async function expireKey(
   client: Session,
   key: Uint8Array,
@@ -61,7 +60,7 @@ export async function expireKey(
   return isString ? isWritten : await someItem(client, key, ({ name }, items) => items.expire(name, expire));
 }
 
-/** Copy a key with its expiry. Returns null if it does not exist, and false if `to` must not be replaced. */
+/** Copy a key with its expiry. Returns null if `from` does not exist, and false if `to` must not be replaced. */
 export async function copyKey(
   client: Session,
   from: Uint8Array,

@@ -2,16 +2,16 @@
  * The cursors of SCAN.
  *
  * A cursor must be a number, but a listing continues after a key, which does not fit in a number. So the port remembers
- * the key, and the cursor is the number of the partition and a random number for the key. If the port no longer knows a
- * cursor, or another node has made it, the listing starts the partition again. So a key may be returned twice, but
- * never left out.
+ * the key, and the cursor consists of the number of the partition and a random number. If the port has forgotten a
+ * cursor, or another node has made it, the listing goes back to the start of the partition. So a key may be returned
+ * twice, but is never left out.
  */
 
 import type { Place } from "../../actors/listing/protocol.ts";
 import type { Random } from "../../actors/runtime/environment.ts";
 import { Recent } from "../../actors/runtime/recent.ts";
 
-/** How many cursors are remembered. It may be up to twice as many. */
+/** At least this many of the latest cursors are remembered, and at most twice as many. */
 const REMEMBERED = 4_096;
 /** The random part of a cursor is less than this. The whole cursor stays below 2^53. */
 const RANGE = 2 ** 36;
@@ -21,14 +21,14 @@ export class Cursors {
 
   constructor(readonly random: Pick<Random, "integer">) {}
 
-  /** Returns the cursor for a place. It is never 0, because 0 means the beginning. */
+  /** Returns the cursor for a position in a listing. It is never 0, because 0 stands for the beginning. */
   cursorOf(place: Place): number {
     const cursor = (place.partition + 1) * RANGE + this.random.integer(RANGE);
     this.#places.set(cursor, place);
     return cursor;
   }
 
-  /** Returns the place where the listing continues; null for the beginning. */
+  /** Returns the position for a cursor; null for the beginning. */
   placeOf(cursor: number): Place | null {
     const partition = Math.floor(cursor / RANGE) - 1;
     return partition < 0 ? null : this.#places.get(cursor) ?? { partition, after: null };

@@ -2,7 +2,7 @@
 
 import { storedKeyOf } from "../../actors/objects/stored_key.ts";
 import { fromHex, toHex } from "../../actors/runtime/bytes.ts";
-import { type Arguments, type Commands, integerIn, KEY, SYNTAX_ERROR, word } from "./command.ts";
+import { type Arguments, type Commands, integerIn, reads, SYNTAX_ERROR, word, writes } from "./command.ts";
 import { latin1 } from "./command_reader.ts";
 import { bulk, fields, type Reply, ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
@@ -41,32 +41,22 @@ async function put(
   const options = optionsIn(words, ["context", "w"]);
   const given = options.get("context");
   const context = given === undefined ? undefined : fromHex(latin1(given));
-  if (context === null) throw new ReplyError("ERR the context is not hex, as DENAMO.GET returns it");
+  if (context === null) throw new ReplyError("ERR the context is damaged; send it as DENAMO.GET returned it");
   const terms = { ...countIn(options, "w"), ...(context !== undefined && context.length > 0 && { context }) };
   const written = resultOf(await client.server.requests.put(client.user, storedKeyOf(key), value, terms));
   return bulk(toHex(written.context));
 }
 
 export const DENAMO: Commands = {
-  "denamo.get": {
-    arity: -2,
-    keys: KEY,
-    summary: "Returns all values of a key, and their context. Option: R replicas.",
-    run: get,
-  },
-  "denamo.put": {
-    arity: -3,
-    keys: KEY,
-    isWrite: true,
-    summary:
-      "Writes a value that replaces the values of a context. Returns the new context. Options: CONTEXT c, W replicas.",
-    run: (client, [key, value, ...options]) => put(client, key!, value!, options),
-  },
-  "denamo.del": {
-    arity: -2,
-    keys: KEY,
-    isWrite: true,
-    summary: "Deletes the values of a context. Returns the new context. Options: CONTEXT c, W replicas.",
-    run: (client, [key, ...options]) => put(client, key!, null, options),
-  },
+  "denamo.get": reads(-2, "Returns all values of a key, and their context. Option: R replicas.", get),
+  "denamo.put": writes(
+    -3,
+    "Writes a value that replaces the values of a context. Returns the new context. Options: CONTEXT c, W replicas.",
+    (client, [key, value, ...options]) => put(client, key!, value!, options),
+  ),
+  "denamo.del": writes(
+    -2,
+    "Deletes the values of a context. Returns the new context. Options: CONTEXT c, W replicas.",
+    (client, [key, ...options]) => put(client, key!, null, options),
+  ),
 };

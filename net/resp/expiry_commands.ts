@@ -2,7 +2,15 @@
 
 import type { ExpiryCondition } from "../../actors/lead/change.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
-import { type Arguments, type Command, type Commands, int64Argument, KEY, word } from "./command.ts";
+import {
+  type Arguments,
+  type Command,
+  type Commands,
+  int64Argument,
+  reads,
+  word,
+  writes,
+} from "./command.ts";
 import { expireKey, find } from "./contents.ts";
 import { latin1 } from "./command_reader.ts";
 import { ReplyError } from "./reply.ts";
@@ -11,7 +19,7 @@ import type { Session } from "./session.ts";
 /** The answers of TTL and similar commands for a key that does not exist, or never expires. */
 const MISSING = -2, NEVER = -1;
 
-/** The options that are followed by a time. `isDate`: it is a date, and not a duration. */
+/** The options that are followed by a time, such as `EX 60`. With `isDate` the time is a date, otherwise a duration. */
 const TIMES = {
   ex: { unitMs: 1_000, isDate: false },
   px: { unitMs: 1, isDate: false },
@@ -21,12 +29,11 @@ const TIMES = {
 
 type TimeOption = keyof typeof TIMES;
 
-/** Whether a word is an option that is followed by a time, such as EX. */
 export function isTimeOption(option: string): option is TimeOption {
   return Object.hasOwn(TIMES, option);
 }
 
-/** Returns when a key expires, in milliseconds since 1970. `least` is the smallest number that is allowed. */
+/** Returns when a key expires, in milliseconds since 1970. `least` is the smallest valid argument. */
 export function expiryIn(
   { server }: Session,
   command: string,
@@ -62,31 +69,20 @@ function conditionsIn(options: Arguments): readonly ExpiryCondition[] {
 
 /** Returns the command that changes when a key expires. A date in the past deletes the key. */
 function expire(name: string, option: TimeOption, summary: string): Command {
-  return {
-    arity: -3,
-    keys: KEY,
-    isWrite: true,
-    summary,
-    async run(client, [key, time, ...options]) {
-      const only = conditionsIn(options);
-      const expiresMs = expiryIn(client, name, option, time, -Infinity);
-      return Number(await expireKey(client, key!, { kind: "expire", only, expiresMs }));
-    },
-  };
+  return writes(-3, summary, async (client, [key, time, ...options]) => {
+    const only = conditionsIn(options);
+    const expiresMs = expiryIn(client, name, option, time, -Infinity);
+    return Number(await expireKey(client, key!, { kind: "expire", only, expiresMs }));
+  });
 }
 
-/** Returns the command that asks when a key expires. `shown` turns the date, in milliseconds, into the reply. */
+/** Returns the command that asks when a key expires. `shown` turns the time of expiry into the reply. */
 function ask(summary: string, shown: (expiresMs: number, nowMs: number) => number): Command {
-  return {
-    arity: 2,
-    keys: KEY,
-    summary,
-    async run(client, [key]) {
-      const found = await find(client, key!);
-      if (found === null) return MISSING;
-      return found.expiresMs === undefined ? NEVER : shown(found.expiresMs, client.server.wallMs());
-    },
-  };
+  return reads(2, summary, async (client, [key]) => {
+    const found = await find(client, key!);
+    if (found === null) return MISSING;
+    return found.expiresMs === undefined ? NEVER : shown(found.expiresMs, client.server.wallMs());
+  });
 }
 
 export const EXPIRY: Commands = {
@@ -104,11 +100,7 @@ export const EXPIRY: Commands = {
   pexpire: expire("pexpire", "px", "Like EXPIRE, in milliseconds."),
   expireat: expire("expireat", "exat", "Lets a key expire at a time in seconds since 1970."),
   pexpireat: expire("pexpireat", "pxat", "Lets a key expire at a time in milliseconds since 1970."),
-  persist: {
-    arity: 2,
-    keys: KEY,
-    isWrite: true,
-    summary: "Lets a key never expire.",
-    run: async (client, [key]) => Number(await expireKey(client, key!, { kind: "expire", only: ["some"] })),
-  },
+  persist: writes(2, "Lets a key never expire.", async (client, [key]) => {
+    return Number(await expireKey(client, key!, { kind: "expire", only: ["some"] }));
+  }),
 };

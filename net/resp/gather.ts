@@ -1,13 +1,13 @@
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import { ReplyError } from "./reply.ts";
 
-/** How many keys one connection uses at the same time. Each may have a large value. */
+/** The most keys that the commands of one connection use at the same time. Each key may have a large value. */
 export const MOST_KEYS = 32;
 
 /**
- * Ask for the reply to each item, some at a time. Returns the replies in the order of the items. If a request fails, no
- * further ones begin. The error is thrown when those under way have ended, because they could still change keys that
- * the client's next command uses.
+ * Call `ask` for each item, for at most {@link MOST_KEYS} items at the same time. Returns the replies in the order of
+ * the items. If a call fails, no further calls begin. The error is thrown only when the other calls have ended, because
+ * they could still change keys that the client's next command uses.
  *
  * @throws {ReplyError} if the replies would take too much memory
  */
@@ -23,7 +23,7 @@ export async function gather<T, R>(items: readonly T[], ask: (item: T) => R | Pr
         sizeBytes += sizeOf(reply);
         if (sizeBytes > LIMITS.messageBytes) {
           throw new ReplyError(
-            `ERR the values take more than ${LIMITS.messageBytes} bytes; ask for fewer at once`,
+            `ERR the reply has more than ${LIMITS.messageBytes} bytes; ask for fewer values at once`,
           );
         }
       } catch (error) {

@@ -1,14 +1,14 @@
 /** Commands for keys of any type. */
 
 import { equalBytes } from "../../actors/runtime/bytes.ts";
-import { type Arguments, type Commands, KEY, SYNTAX_ERROR, word } from "./command.ts";
+import { ALL_KEYS, type Arguments, type Commands, reads, SYNTAX_ERROR, word, writes } from "./command.ts";
 import { latin1 } from "./command_reader.ts";
 import { copyKey, find, removeKey } from "./contents.ts";
 import { gather } from "./gather.ts";
 import { type Reply, ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
 
-const ALL = [1, -1, 1] as const;
+const TWO_KEYS = [1, 2, 1] as const;
 
 async function countIf(keys: Arguments, task: (key: Uint8Array) => Promise<boolean>): Promise<number> {
   return (await gather(keys, task)).filter(Boolean).length;
@@ -39,26 +39,18 @@ async function copyCommand(client: Session, [from, to, ...options]: Arguments): 
 }
 
 export const GENERIC: Commands = {
-  del: {
-    arity: -2,
-    keys: ALL,
-    isWrite: true,
-    summary: "Deletes keys. Returns how many of them existed.",
-    run: removeAll,
-  },
-  unlink: { arity: -2, keys: ALL, isWrite: true, summary: "The same as DEL.", run: removeAll },
-  exists: { arity: -2, keys: ALL, summary: "Returns how many of the keys exist.", run: countAll },
-  touch: { arity: -2, keys: ALL, summary: "The same as EXISTS.", run: countAll },
-  type: {
-    arity: 2,
-    keys: KEY,
-    summary:
-      "Returns string, hash, set, zset, items (of other denamo clients), or none if the key does not exist.",
-    run: async (client, [key]) => (await find(client, key!))?.type ?? "none",
-  },
+  del: writes(-2, "Deletes keys. Returns how many of them existed.", removeAll, ALL_KEYS),
+  unlink: writes(-2, "The same as DEL.", removeAll, ALL_KEYS),
+  exists: reads(-2, "Returns how many of the keys exist.", countAll, ALL_KEYS),
+  touch: reads(-2, "The same as EXISTS.", countAll, ALL_KEYS),
+  type: reads(
+    2,
+    "Returns string, hash, set, zset, items (of other denamo clients), or none if the key does not exist.",
+    async (client, [key]) => (await find(client, key!))?.type ?? "none",
+  ),
   rename: {
     arity: 3,
-    keys: [1, 2, 1],
+    keys: TWO_KEYS,
     isWrite: true,
     summary: "Gives a value another key. If it fails, both keys may exist, but never neither.",
     async run(client, names) {
@@ -68,16 +60,10 @@ export const GENERIC: Commands = {
   },
   renamenx: {
     arity: 3,
-    keys: [1, 2, 1],
+    keys: TWO_KEYS,
     isWrite: true,
     summary: "Like RENAME, if the new key does not exist.",
     run: async (client, names) => Number(await rename(client, names, false)),
   },
-  copy: {
-    arity: -3,
-    keys: [1, 2, 1],
-    isWrite: true,
-    summary: "Copies a value to another key.",
-    run: copyCommand,
-  },
+  copy: writes(-3, "Copies a value to another key.", copyCommand, TWO_KEYS),
 };

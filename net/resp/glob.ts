@@ -2,9 +2,9 @@
  * Patterns for the names of keys, as in the Redis command KEYS: `*`, `?`, `[a-z]`, `[^a]`, and `\` before a character
  * that stands for itself. Pure.
  *
- * With a regular expression, a pattern such as `*a*a*a*a*b` would take exponential time. Here, only the last `*` is
- * tried again, because an earlier one cannot do better. So a match takes at most as many steps as the length of the key
- * times the length of the pattern.
+ * With a regular expression, a pattern such as `*a*a*a*a*b` would take exponential time. Here, if the text after a `*`
+ * does not match, only the last `*` is tried with one more byte: trying this with an earlier `*` would not help. So a
+ * match takes at most as many steps as the length of the key times the length of the pattern.
  */
 
 const STAR = 42, QUESTION = 63, OPEN = 91, CLOSE = 93, BACKSLASH = 92, CARET = 94, MINUS = 45;
@@ -45,7 +45,7 @@ function after(pattern: Uint8Array, at: number, byte: number): number {
   return pattern[at] === byte ? at + 1 : 0;
 }
 
-/** Like {@link after}, for the characters between `[` and `]`. A class that is not closed ends with the pattern. */
+/** Like {@link after}, for a class such as `[a-z]`; `at` is the position after `[`. The last `]` may be missing. */
 function afterClass(pattern: Uint8Array, at: number, byte: number): number {
   const isNegated = pattern[at] === CARET;
   if (isNegated) at++;
@@ -63,7 +63,6 @@ function afterClass(pattern: Uint8Array, at: number, byte: number): number {
   return isFound !== isNegated ? at + 1 : 0;
 }
 
-/** Returns the bytes with which every matching key begins. */
 export function prefixOf(pattern: Uint8Array): Uint8Array {
   const end = pattern.findIndex((byte) => [STAR, QUESTION, OPEN, BACKSLASH].includes(byte));
   return end < 0 ? pattern : pattern.subarray(0, end);

@@ -41,7 +41,7 @@ Deno.test("FAULTS 20: a pattern that would keep a regular expression busy for ye
   assertEquals(does("*a".repeat(300) + "b", "a".repeat(1_000)), false);
 });
 
-Deno.test("the prefix of a pattern ends where it leaves a choice", () => {
+Deno.test("the prefix of a pattern is its text before the first wildcard", () => {
   assertEquals(
     ["user:*", "a?", "a\\*", "abc"].map((pattern) => new TextDecoder().decode(prefixOf(encodeUtf8(pattern)))),
     [

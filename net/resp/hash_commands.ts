@@ -10,13 +10,14 @@ import {
   readingAll,
   readingSome,
   scanning,
+  writing,
 } from "./collection_commands.ts";
 import { type Arguments, type Commands, int64Argument } from "./command.ts";
 import { latin1 } from "./command_reader.ts";
 import { type Reply, ReplyError } from "./reply.ts";
 
-/** The error if another client has added a fraction at the same time, at a node that this one cannot reach. */
-const NO_INTEGER = "ERR the field was incremented, but is no integer any more";
+/** The error if the sum is no integer, because another client has added a fraction at the same time. */
+const NO_INTEGER = "ERR the field was incremented, but now it is no integer of 64 bits";
 
 async function write(command: string, hash: Collection, words: Arguments): Promise<number> {
   if (words.length % 2 > 0) throw new ReplyError(`ERR wrong number of arguments for '${command}' command`);
@@ -28,27 +29,16 @@ async function write(command: string, hash: Collection, words: Arguments): Promi
 const valueOf = (field: SiblingValue | null) => field?.value ?? null;
 
 export const HASHES: Commands = commandsFor("hash", {
-  hset: {
-    arity: -4,
-    isWrite: true,
-    summary: "Writes fields of a hash. Returns how many of them are new.",
-    run: (hash, words) => write("hset", hash, words),
-  },
-  hmset: {
-    arity: -4,
-    isWrite: true,
-    summary: "Like HSET, but returns OK.",
-    async run(hash, words) {
-      await write("hmset", hash, words);
-      return "OK";
-    },
-  },
-  hsetnx: {
-    arity: 4,
-    isWrite: true,
-    summary: "Writes a field if it does not exist.",
-    run: async (hash, [name, value]) => Number((await hash.set(name!, value!, "absent")).isWritten),
-  },
+  hset: writing(-4, "Writes fields of a hash. Returns how many of them are new.", (hash, words) => {
+    return write("hset", hash, words);
+  }),
+  hmset: writing(-4, "Like HSET, but returns OK.", async (hash, words) => {
+    await write("hmset", hash, words);
+    return "OK";
+  }),
+  hsetnx: writing(4, "Writes a field if it does not exist.", async (hash, [name, value]) => {
+    return Number((await hash.set(name!, value!, "absent")).isWritten);
+  }),
   hget: reading("Returns the value of a field.", valueOf),
   hmget: readingSome("Returns the values of several fields.", valueOf),
   hstrlen: reading("Returns the size of the value of a field.", (field) => field?.value.length ?? 0),
@@ -61,19 +51,17 @@ export const HASHES: Commands = commandsFor("hash", {
   hvals: readingAll("Returns the values of all fields.", (fields) => fields.map(({ value }) => value)),
   hlen: counting("Counts the fields. It reads them all, so it takes time."),
   hdel: deleting("Deletes fields. Returns how many of them existed."),
-  hincrby: {
-    arity: 4,
-    isWrite: true,
-    summary: "Adds a whole number to a field. No increment is lost.",
-    run: async (hash, [name, amount]) =>
+  hincrby: writing(
+    4,
+    "Adds a whole number to a field. No increment is lost.",
+    async (hash, [name, amount]) =>
       int64Argument(await hash.add(name!, String(int64Argument(amount)), true), NO_INTEGER),
-  },
-  hincrbyfloat: {
-    arity: 4,
-    isWrite: true,
-    summary: "Adds a number with a fraction to a field. No increment is lost.",
-    run: (hash, [name, amount]) => hash.add(name!, latin1(amount!), false),
-  },
+  ),
+  hincrbyfloat: writing(
+    4,
+    "Adds a number with a fraction to a field. No increment is lost.",
+    (hash, [name, amount]) => hash.add(name!, latin1(amount!), false),
+  ),
   hscan: scanning(
     "Returns some fields with their values, and a cursor for the next call. Options: MATCH, COUNT.",
     (field) => [field.name, field.value],

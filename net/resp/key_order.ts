@@ -1,26 +1,38 @@
-import { latin1 } from "./command_reader.ts";
+import { murmur3 } from "../../actors/runtime/murmur3.ts";
 
-/** Stands for all keys. No key is empty. */
-const ALL_KEYS = "";
-
-/** Runs tasks with the same key one after the other, and tasks with different keys side by side. */
+/**
+ * Runs tasks with the same key one after the other, and tasks with different keys side by side. Keys are compared by
+ * their hashes. If two keys have the same hash, their tasks run one after the other, too. That does no harm.
+ */
 export class KeyOrder {
-  /** Maps each key that is in use to the last task that uses it. */
-  readonly #inUse = new Map<string, Promise<unknown>>();
+  /** Maps the hash of each key that is in use to the last task that uses the key. */
+  readonly #inUse = new Map<number, Promise<unknown>>();
+  /** The last task that uses all keys. */
+  #whole: Promise<unknown> | null = null;
 
-  /** If `keys` is null, the task uses all keys. */
+  /** Run a task after all earlier tasks that use the same keys. If `keys` is null, the task uses all keys. */
   run<T>(keys: readonly Uint8Array[] | null, task: () => T | Promise<T>): T | Promise<T> {
-    const names = keys?.map(latin1) ?? [ALL_KEYS];
-    const earlier = keys === null
-      ? [...this.#inUse.values()]
-      : this.#inUse.size === 0
-      ? []
-      : [ALL_KEYS, ...names].flatMap((name) => this.#inUse.get(name) ?? []);
+    const hashes = keys === null ? [] : keys.map((key) => murmur3(key) | 0);
+    const earlier = this.#earlier(keys === null ? this.#inUse.keys() : hashes);
     const done = earlier.length === 0 ? task() : Promise.allSettled(earlier).then(task);
     if (!(done instanceof Promise)) return done;
-    for (const name of names) this.#inUse.set(name, done);
-    return done.finally(() => {
-      for (const name of names) if (this.#inUse.get(name) === done) this.#inUse.delete(name);
-    });
+    for (const hash of hashes) this.#inUse.set(hash, done);
+    if (keys === null) this.#whole = done;
+    const forget = () => {
+      for (const hash of hashes) if (this.#inUse.get(hash) === done) this.#inUse.delete(hash);
+      if (this.#whole === done) this.#whole = null;
+    };
+    done.then(forget, forget);
+    return done;
+  }
+
+  #earlier(hashes: Iterable<number>): Promise<unknown>[] {
+    const earlier: Promise<unknown>[] = this.#whole === null ? [] : [this.#whole];
+    if (this.#inUse.size === 0) return earlier;
+    for (const hash of hashes) {
+      const last = this.#inUse.get(hash);
+      if (last !== undefined) earlier.push(last);
+    }
+    return earlier;
   }
 }

@@ -1,11 +1,21 @@
 /** Commands that look at all keys of the cluster. */
 
-import type { Listed, ListedKey, Place } from "../../actors/listing/protocol.ts";
+import { type ListedKey, MOST_LISTED, type Place } from "../../actors/listing/protocol.ts";
 import { storedKeyOf } from "../../actors/objects/stored_key.ts";
 import { partitionOf } from "../../actors/ring_manager/ring.ts";
 import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
-import { type Arguments, type Commands, integerIn, patternIn, SYNTAX_ERROR, word } from "./command.ts";
+import {
+  type Arguments,
+  type Commands,
+  EVERY_KEY,
+  integerIn,
+  keyless,
+  patternIn,
+  scanOptionsIn,
+  SYNTAX_ERROR,
+  word,
+} from "./command.ts";
 import { typeOf } from "./collection.ts";
 import { removeKey } from "./contents.ts";
 import { ARGUMENT_OVERHEAD_BYTES } from "./command_reader.ts";
@@ -15,13 +25,10 @@ import { type Reply, ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
 import { remove, resultOf } from "./store.ts";
 
-const ALL: Uint8Array = encodeUtf8("*");
-/** How many keys are asked for at a time. Each answer takes several messages to the replicas. */
-const PAGE = 1_000;
-/** DBSIZE counts at least this many keys. Then the estimate is wrong by about one percent. */
+/** DBSIZE counts this many keys, and estimates the number of the others. The error is about one percent. */
 const ENOUGH = 10_000;
 
-/** Returns the next keys that match a pattern, and where the listing continues. */
+/** Returns a page of the keys that match a pattern, and the place where the next page begins. */
 async function page({ server, user }: Session, pattern: Uint8Array, place: Place | null, most: number) {
   const prefix = prefixOf(pattern);
   const timeoutMs = LIMITS.defaultDeadlineMs;
@@ -29,42 +36,40 @@ async function page({ server, user }: Session, pattern: Uint8Array, place: Place
   return { keys: keys.filter(({ key }) => matches(pattern, key)), next };
 }
 
-/** Call `use` with all keys that match a pattern, a page at a time. */
-async function eachPage(client: Session, pattern: Uint8Array, use: (keys: Listed["keys"]) => unknown) {
-  let place: Place | null = null;
+/** The keys that match a pattern, a page at a time. */
+async function* pages(client: Session, pattern: Uint8Array, place: Place | null = null, most = MOST_LISTED) {
   do {
-    const { keys, next }: Awaited<ReturnType<typeof page>> = await page(client, pattern, place, PAGE);
-    await use(keys);
-    place = next;
+    const found: Awaited<ReturnType<typeof page>> = await page(client, pattern, place, most);
+    yield found;
+    place = found.next;
   } while (place !== null);
 }
 
 async function keys(client: Session, [given]: Arguments): Promise<Reply> {
-  const pattern = patternIn(given!);
   const found: Uint8Array[] = [];
   let sizeBytes = 0;
-  await eachPage(client, pattern, (keys) => {
+  for await (const { keys } of pages(client, patternIn(given!))) {
     for (const { key } of keys) {
       found.push(key);
       sizeBytes += key.length + ARGUMENT_OVERHEAD_BYTES;
     }
     if (sizeBytes > LIMITS.messageBytes) throw new ReplyError("ERR too many keys match; use SCAN");
-  });
+  }
   return found;
 }
 
-/** Count the keys of the first partitions, and estimate the number of all keys. It is exact if there are few. */
+/** Count the keys. If there are many, count only those of the first partitions, and estimate the number of all keys. */
 async function size(client: Session): Promise<Reply> {
   const { partitions } = client.server.options.ring();
   const counts = new Uint32Array(partitions);
-  for (let place: Place | null = null;;) {
-    const { keys, next }: Awaited<ReturnType<typeof page>> = await page(client, ALL, place, PAGE);
+  let [done, count] = [partitions, 0];
+  for await (const { keys, next } of pages(client, EVERY_KEY)) {
     for (const { key } of keys) counts[partitionOf(storedKeyOf(key), partitions)]!++;
-    const done = next?.partition ?? partitions;
-    const count = counts.subarray(0, done).reduce((sum, one) => sum + one, 0);
-    if (next === null || count >= ENOUGH) return Math.round(count * partitions / done);
-    place = next;
+    done = next?.partition ?? partitions;
+    count = counts.subarray(0, done).reduce((sum, one) => sum + one, 0);
+    if (count >= ENOUGH) break;
   }
+  return Math.round(count * partitions / done);
 }
 
 async function removeAll(client: Session, options: Arguments): Promise<Reply> {
@@ -75,30 +80,20 @@ async function removeAll(client: Session, options: Arguments): Promise<Reply> {
   if (user !== null && user.role !== "admin") {
     throw new ReplyError(`NOPERM user ${user.name} may not delete all keys`);
   }
-  // To look for items takes much longer than to delete a value.
+  // `removeKey` also deletes collections, but takes much longer. So use it only for keys that have a collection.
   const removed = ({ key, itemType }: ListedKey) =>
     itemType === undefined ? remove(client, key) : removeKey(client, key);
-  await eachPage(client, ALL, (keys) => gather(keys, removed));
+  for await (const { keys } of pages(client, EVERY_KEY)) await gather(keys, removed);
   return "OK";
 }
 
 async function scan(client: Session, [given, ...options]: Arguments): Promise<Reply> {
   const cursor = integerIn(given, "ERR invalid cursor");
-  let pattern = ALL;
-  let most = PAGE; // the default of Redis, 10, would take many more messages between nodes
-  let type: string | null = null;
-  for (let at = 0; at < options.length; at += 2) {
-    const value = options[at + 1];
-    const option = value === undefined ? "" : word(options[at]);
-    if (option === "match") pattern = patternIn(value!);
-    else if (option === "count") most = integerIn(value);
-    else if (option === "type") type = word(value);
-    else throw new ReplyError(SYNTAX_ERROR);
-  }
+  const { pattern, most, type } = scanOptionsIn(options, ["match", "count", "type"]);
   if (cursor < 0) throw new ReplyError("ERR invalid cursor");
   if (most < 1) throw new ReplyError(SYNTAX_ERROR);
   const { cursors } = client.server;
-  const { keys, next } = await page(client, pattern, cursors.placeOf(cursor), Math.min(most, PAGE));
+  const { keys, next } = await page(client, pattern, cursors.placeOf(cursor), Math.min(most, MOST_LISTED));
   const following = next === null ? 0 : cursors.cursorOf(next);
   const typed = keys.filter(({ itemType }) =>
     type === null || type === (itemType === undefined ? "string" : typeOf(itemType))
@@ -106,26 +101,23 @@ async function scan(client: Session, [given, ...options]: Arguments): Promise<Re
   return [encodeUtf8(String(following)), typed.map(({ key }) => key)];
 }
 
-/** Returns one of the first keys after a random place. If there are none, begins again with the first partition. */
+/** Returns one of the first keys of a random partition or, if it is empty, of the next partition that has keys. */
 async function randomKey(client: Session): Promise<Reply> {
   const { environment: { random }, options } = client.server;
   for (const partition of [random.integer(options.ring().partitions), 0]) {
-    for (let place: Place | null = { partition, after: null }; place !== null;) {
-      const { keys, next }: Awaited<ReturnType<typeof page>> = await page(client, ALL, place, 100);
+    for await (const { keys } of pages(client, EVERY_KEY, { partition, after: null }, 100)) {
       if (keys.length > 0) return keys[random.integer(keys.length)]!.key;
-      place = next;
     }
   }
   return null;
 }
 
 export const KEYSPACE: Commands = {
-  scan: {
-    arity: -2,
-    summary:
-      "Returns some keys of the whole cluster, and a cursor for the next call. Options: MATCH, COUNT, TYPE.",
-    run: scan,
-  },
+  scan: keyless(
+    -2,
+    "Returns some keys of the whole cluster, and a cursor for the next call. Options: MATCH, COUNT, TYPE.",
+    scan,
+  ),
   keys: { arity: 2, runsAlone: true, summary: "Returns all keys that match a pattern.", run: keys },
   dbsize: {
     arity: 1,
@@ -133,7 +125,7 @@ export const KEYSPACE: Commands = {
     summary: "Returns the number of keys. If there are very many, it is an estimate.",
     run: size,
   },
-  randomkey: { arity: 1, summary: "Returns a random key.", run: randomKey },
+  randomkey: keyless(1, "Returns a random key.", randomKey),
   flushdb: {
     arity: -1,
     isWrite: true,

@@ -1,14 +1,63 @@
 /** The actor `redis_port`: accepts the connections of Redis clients. */
 
-import type { ActorSpec } from "../../actors/runtime/actor.ts";
-import { periodic } from "../../actors/runtime/periodic.ts";
+import type { Access } from "../../actors/access/access.ts";
+import type { NodeId } from "../../actors/objects/ids.ts";
+import type { Ring } from "../../actors/ring_manager/ring.ts";
+import type { ActorContext, ActorSpec } from "../../actors/runtime/actor.ts";
+import type { Connection, Endpoint, Network } from "../../actors/runtime/environment.ts";
+import { LIMITS } from "../../actors/runtime/limits.ts";
+import { cached, periodic } from "../../actors/runtime/periodic.ts";
 import { acceptAll } from "../accept.ts";
+import { ContextSeal } from "../native/context_seal.ts";
 import { listen } from "../native/listener.ts";
-import { formatAddress } from "../wire/address.ts";
-import { type RedisPortOptions, type RedisPortProtocol, Server } from "./server.ts";
+import type { RequestFigures } from "../request_figures.ts";
+import { type PortProtocol, Requests } from "../requests.ts";
+import { formatAddress, parseAddress } from "../wire/address.ts";
+import type { About } from "../wire/messages/handshake.ts";
+import { Cursors } from "./cursors.ts";
+import { ReplyError } from "./reply.ts";
+import { Session } from "./session.ts";
 
-/** How often requests without an answer are looked for. */
+/** How often the port looks for requests whose deadline has passed. */
 const SWEEP_MS = 250;
+/** How long a member may take to answer with the address of its Redis port. Afterwards, it is treated as down. */
+const ANSWER_MS = 300;
+/** How long the addresses of the Redis ports are used before the members are asked again. */
+const FRESH_MS = 1_000;
+/** A client that has neither sent nor read anything for this long may be disconnected to make room for another one. */
+const IDLE_MS = 10_000;
+
+export type RedisPortProtocol = PortProtocol & {
+  /** Return the address of this Redis port, `host:port`. Any member may ask. */
+  address: [Record<never, never>, { address: string }];
+  /** Send a failure for each request whose deadline has passed. Sent by the actor's own timer. */
+  tick: [Record<never, never>, void];
+};
+
+export interface RedisPortOptions {
+  readonly endpoint: Endpoint;
+  /** The network without encryption, because Redis clients do not know the cluster's secret. */
+  readonly network: Pick<Network, "listen">;
+  readonly node: NodeId;
+  readonly version: string;
+  readonly ring: () => Ring;
+  /** The address at which clients and other nodes reach this node, `host:port`. */
+  readonly address: string;
+  /** Whether clients must log in. */
+  readonly hasUsers: boolean;
+  readonly access: Pick<Access, "logIn" | "isCurrent">;
+  readonly sealKeys: () => readonly Uint8Array[];
+  readonly figures: RequestFigures;
+  /** Returns the common time of the members, in milliseconds since 1970; null while it is not known. */
+  readonly wallMs: () => number | null;
+  readonly about: () => About;
+  readonly memoryBytes: () => number;
+}
+
+/** The Redis port of a living node. */
+export interface RedisPort extends Endpoint {
+  readonly node: NodeId;
+}
 
 /** Make the actor that serves Redis clients. Its start rejects if the port is in use. */
 export function redisPort(options: RedisPortOptions): ActorSpec<RedisPortProtocol> {
@@ -24,8 +73,8 @@ export function redisPort(options: RedisPortOptions): ActorSpec<RedisPortProtoco
       acceptAll(socket, context, (connection) => server.serve(connection), () => server.makeRoom())
         .catch(context.crash);
       return {
-        answer: (answer) => server.requests.answer(answer),
-        abandoned: () => server.requests.abandon(),
+        answer: (answer) => server.requests.coordinator.answer(answer),
+        abandoned: () => server.requests.coordinator.abandon(),
         address: () => ({ address: formatAddress(server.own) }),
         drain() {
           socket.close();
@@ -35,4 +84,109 @@ export function redisPort(options: RedisPortOptions): ActorSpec<RedisPortProtoco
       };
     },
   };
+}
+
+/** The state that the connections of all Redis clients share. */
+export class Server {
+  readonly environment;
+  readonly log;
+  readonly requests: Requests;
+  readonly cursors: Cursors;
+  readonly sessions = new Set<Session>();
+  /** The Redis port of this node. */
+  readonly own: RedisPort;
+  /** When the port was opened, on the monotonic clock. */
+  readonly startedAt: number;
+  /** Returns the Redis ports of all living nodes, this one first. */
+  readonly findPorts: () => Promise<readonly RedisPort[]>;
+  #canServe = false;
+  connectionCount = 0;
+  commandCount = 0;
+
+  constructor(
+    readonly context: ActorContext<RedisPortProtocol>,
+    readonly options: RedisPortOptions,
+    { host, port }: Endpoint,
+  ) {
+    const { environment, log } = context;
+    this.environment = environment;
+    this.log = log;
+    this.requests = new Requests(context, new ContextSeal(options.sealKeys), options.figures, true);
+    this.cursors = new Cursors(environment.random);
+    // If the port listens on all addresses of the machine, tell clients the address of the node instead.
+    const isEverywhere = host === "0.0.0.0" || host === "::";
+    this.own = { node: options.node, host: isEverywhere ? parseAddress(options.address)!.host : host, port };
+    this.startedAt = environment.clock.now();
+    this.findPorts = cached(environment.clock, FRESH_MS, () => this.#askPorts());
+  }
+
+  async serve(connection: Connection): Promise<void> {
+    if (this.sessions.size >= LIMITS.connections && !this.makeRoom()) return connection.close();
+    const session = new Session(++this.connectionCount, connection, this);
+    this.sessions.add(session);
+    try {
+      await session.run();
+    } finally {
+      this.sessions.delete(session);
+    }
+  }
+
+  /**
+   * Disconnect a client to make room for another one: the oldest connection that has not logged in or, if all have, the
+   * client that has been idle for the longest time. So connections that never log in replace only each other, and not
+   * the clients that have logged in. Returns false if no client can be disconnected.
+   */
+  makeRoom(): boolean {
+    let spare: Session | undefined = this.sessions.values().find(({ isLoggedIn }) => !isLoggedIn);
+    if (spare === undefined) {
+      for (const session of this.sessions) if (session.idleMs > (spare?.idleMs ?? IDLE_MS)) spare = session;
+    }
+    if (spare === undefined) return false;
+    this.log.info("closed a Redis client to make room for a new connection");
+    spare.close();
+    this.sessions.delete(spare);
+    return true;
+  }
+
+  /**
+   * Send a failure for each request whose deadline has passed. Disconnect clients that do not read their replies. When
+   * this node can no longer serve, disconnect all clients once, so that Sentinel clients go on with another node.
+   */
+  sweep(): void {
+    this.requests.coordinator.sweep();
+    const couldServe = this.#canServe;
+    this.#canServe = this.options.about().refusing === null;
+    if (couldServe && !this.#canServe) this.drain();
+    for (const session of this.sessions) {
+      if (session.isFlushing && session.idleMs > LIMITS.idleMs) session.close();
+    }
+  }
+
+  /** Disconnect each client as soon as it has its replies. Returns how many clients still wait for replies. */
+  drain(): number {
+    for (const session of this.sessions) session.finish();
+    return [...this.sessions].filter(({ isBusy }) => isBusy).length;
+  }
+
+  close(): void {
+    for (const session of this.sessions) session.close();
+  }
+
+  /** @throws {ReplyError} while this node does not know the time of the cluster */
+  wallMs(): number {
+    const nowMs = this.options.wallMs();
+    if (nowMs !== null) return nowMs;
+    throw new ReplyError("TRYAGAIN this node does not know the cluster's time yet");
+  }
+
+  async #askPorts(): Promise<readonly RedisPort[]> {
+    const others = this.options.ring().members.map(({ id }) => id).filter((id) => id !== this.own.node);
+    const found = await Promise.all(others.map(async (node) => {
+      const member = this.context.ref<RedisPortProtocol>({ node, actor: "redis_port" });
+      const answer = await member.ask("address", {}, { timeoutMs: ANSWER_MS }).catch((): null => null);
+      const endpoint = answer && parseAddress(answer.address);
+      return endpoint && { node, ...endpoint };
+    }));
+    return [this.own, ...found.filter((port) => port !== null)];
+  }
 }

@@ -102,7 +102,7 @@ Deno.test("in a pipeline, commands with the same key run in order, and so do the
   });
 });
 
-Deno.test("appends of several clients at several nodes are all there", async () => {
+Deno.test("if several clients append to a key at several nodes, no append is lost", async () => {
   await simulated(4, async (connect) => {
     const clients = await Promise.all([0, 1, 2, 0].map(connect));
     await Promise.all(
@@ -150,7 +150,7 @@ Deno.test("SCAN returns every key of the cluster, whichever nodes are asked", as
   });
 });
 
-Deno.test("many clients can look for the items of keys at the same time", async () => {
+Deno.test("many clients can check at the same time whether keys exist", async () => {
   await simulated(19, async (connect) => {
     const clients = await Promise.all([0, 0, 0, 0].map(connect));
     const commands = Array.from({ length: 40 }, (_, i) => `EXISTS missing${i}`);
@@ -175,7 +175,7 @@ Deno.test("FAULTS 19: SCAN with a forged cursor or an absurd count does bounded 
   });
 });
 
-Deno.test("a batch is answered together, and a broken batch does nothing", async () => {
+Deno.test("EXEC returns all replies of a transaction, and runs nothing if a command was refused", async () => {
   await simulated(5, async (connect) => {
     const client = await connect(0);
     assertEquals(
@@ -244,7 +244,7 @@ Deno.test("FAULTS 71: the Redis port of a node that is cut off sends its clients
   });
 });
 
-Deno.test("a command waits while the other nodes are silent", async () => {
+Deno.test("if the other nodes pause for a few seconds, commands wait and then succeed", async () => {
   await simulated(21, async (connect, cluster) => {
     const client = await connect(0);
     assertEquals(await client.ask("SET k old"), "OK");
@@ -257,7 +257,7 @@ Deno.test("a command waits while the other nodes are silent", async () => {
   });
 });
 
-Deno.test("a client need not wait for the answers of a node that has died", async () => {
+Deno.test("if a node dies, clients of the other nodes get their replies within half a second", async () => {
   await simulated(22, async (connect, cluster) => {
     const [client, other] = [await connect(0), await connect(0)];
     const keys = Array.from({ length: 200 }, (_, i) => `k${i}`);
@@ -296,7 +296,7 @@ Deno.test("FAULTS 10: a key or value that is too large gets the same error as at
   });
 });
 
-Deno.test("FAULTS 12: a client that sends 10,000 commands and reads nothing is not read from", async () => {
+Deno.test("FAULTS 12: if a client sends 10,000 commands and reads no replies, the node stops reading from it", async () => {
   await simulated(13, async (connect, cluster) => {
     const client = await connect(0);
     const text = "x".repeat(1_000);
@@ -310,7 +310,7 @@ Deno.test("FAULTS 12: a client that sends 10,000 commands and reads nothing is n
   });
 });
 
-Deno.test("a command waits while its client has many bytes of replies to read", async () => {
+Deno.test("a command waits while many bytes of earlier replies have not been read by its client", async () => {
   await simulated(18, async (connect, cluster) => {
     const [slow, other] = [await connect(0), await connect(0)];
     await slow.pipeline([["SET", "k", new Uint8Array(LIMITS.clientOutputBytes)]]);
@@ -323,7 +323,7 @@ Deno.test("a command waits while its client has many bytes of replies to read", 
   });
 });
 
-Deno.test("in a cluster with users, a client logs in, and may do what its user may do", async () => {
+Deno.test("in a cluster with users, a client must log in, and then has the rights of its user", async () => {
   const users: Record<string, User> = {
     reader: { name: "reader", role: "read", prefixes: ["a:"], verifier: "", version: 1, stamp: "" },
   };
@@ -344,7 +344,7 @@ Deno.test("in a cluster with users, a client logs in, and may do what its user m
   );
 });
 
-Deno.test("a user cannot take all connections, and may log in again on a connection that he has", async () => {
+Deno.test("one user cannot take all connections, and can log in again on a connection that is already open", async () => {
   const userOf = (name: string): User => ({
     name,
     role: "read",
@@ -375,13 +375,13 @@ Deno.test("a command keeps the rights of the user who sent it, also if RESET or 
   ]);
 });
 
-Deno.test("a failure of the lead is no bug of the command", async () => {
+Deno.test("if a node cannot make a conditional change, the client gets CLUSTERDOWN, and not an internal error", async () => {
   const writer: User = { name: "writer", role: "write", prefixes: [], verifier: "", version: 1, stamp: "" };
   const answers = await answersOf("AUTH writer x|SETNX a 1", () => writer); // this node has no actor "lead"
   assertEquals(answers[1], "-CLUSTERDOWN this node could not make the change");
 });
 
-Deno.test("each channel of SUBSCRIBE is confirmed in its place, although earlier commands take longer", async () => {
+Deno.test("SUBSCRIBE confirms its channels after the replies to all earlier commands", async () => {
   await simulated(14, async (connect) => {
     const client = await connect(0);
     const replies = await client.pipeline(["DBSIZE", "SUBSCRIBE a b", "PING"]);
@@ -404,7 +404,7 @@ Deno.test("many clients that write the same key at the same time leave few sibli
   });
 });
 
-Deno.test("a huge number can be added, whichever node makes the change", async () => {
+Deno.test("INCRBYFLOAT can add a huge number, whichever node makes the change", async () => {
   await simulated(15, async (connect) => {
     const client = await connect(0);
     const keys = Array.from({ length: 12 }, (_, i) => `k${i}`);
@@ -415,7 +415,7 @@ Deno.test("a huge number can be added, whichever node makes the change", async (
   });
 });
 
-Deno.test("a node that stops answers the commands so far, and disconnects its clients at once", async () => {
+Deno.test("when a node stops, it answers the Redis commands that it has received, and disconnects its clients at once", async () => {
   await simulated(17, async (connect, cluster) => {
     const busy = await connect(0);
     const idle = await connect(0);
@@ -455,7 +455,7 @@ Deno.test("INFO has the numbers that redis-cli --stat shows", async () => {
   });
 });
 
-Deno.test("version 3 of the protocol begins with HELLO 3", async () => {
+Deno.test("a client selects version 3 of the Redis protocol with HELLO 3", async () => {
   await simulated(7, async (connect) => {
     const client = await connect(0);
     const hello = await client.ask("HELLO 3 SETNAME me") as readonly unknown[];

@@ -49,8 +49,3 @@ export const REFUSALS: readonly { readonly reason: string; readonly commands: re
     ),
   },
 ];
-
-/** Returns why a command is refused; undefined if Redis has no such command. */
-export function reasonFor(name: string): string | undefined {
-  return REFUSALS.find(({ commands }) => commands.includes(name))?.reason;
-}

@@ -3,17 +3,12 @@
  *
  * Version 3 has more types: maps, sets, doubles and one null. In version 2, a map is an array of keys and values in
  * turn, and a set is an array (https://redis.io/docs/latest/develop/reference/protocol-spec/).
- *
- * @module
  */
 
 import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
 import { ByteWriter } from "../../actors/runtime/byte_writer.ts";
 
-/**
- * A reply. Its type decides how it is written: a string as a simple string, bytes as a bulk string, a `Map` as a map,
- * and a `Set` as a set.
- */
+/** The type of a reply decides how it is written: a string as a simple string, bytes as a bulk string, and so on. */
 export type Reply =
   | string
   | number
@@ -29,7 +24,6 @@ export type Reply =
 
 /** An error reply. A command throws it or returns it. The message begins with a code in capitals, such as `ERR`. */
 export class ReplyError extends Error {
-  /** Always `ReplyError`. */
   override readonly name = "ReplyError";
 }
 
@@ -49,9 +43,7 @@ export class Double {
 }
 
 /** Returns a text as a bulk string. Replies that clients use as data are bulk strings, not simple strings. */
-export function bulk(text: string): Uint8Array {
-  return encodeUtf8(text);
-}
+export const bulk: (text: string) => Uint8Array = encodeUtf8;
 
 /** Returns a map whose keys are bulk strings. */
 export function fields(entries: Readonly<Record<string, Reply>>): ReadonlyMap<Reply, Reply> {
@@ -59,20 +51,13 @@ export function fields(entries: Readonly<Record<string, Reply>>): ReadonlyMap<Re
 }
 
 const CR = 13, LF = 10;
-/** A buffer that has grown larger than this is not kept. */
+/** If the buffer has grown larger than this, {@link ReplyWriter.clear} replaces it by a smaller one. */
 const LARGEST_KEPT_BYTES = 256 * 1024;
 
-/** Writes replies one after the other. */
 export class ReplyWriter extends ByteWriter {
   /** The version of the protocol: 2, or 3 after the command `HELLO 3`. */
   protocol: 2 | 3 = 2;
 
-  /** How many bytes have been written since the last {@link ReplyWriter.clear}. */
-  get sizeBytes(): number {
-    return this.next;
-  }
-
-  /** Remove everything that was written. */
   override clear(): void {
     super.clear();
     if (this.target.length > LARGEST_KEPT_BYTES) this.target = new Uint8Array(LARGEST_KEPT_BYTES);
@@ -107,7 +92,7 @@ export class ReplyWriter extends ByteWriter {
     const text = `${type}${content}`;
     const at = this.advance(text.length);
     for (let i = 0; i < text.length; i++) {
-      const code = text.charCodeAt(i); // errors may quote characters that clients have sent
+      const code = text.charCodeAt(i); // an error may quote a client's text, which need not be ASCII
       this.target[at + i] = code < 128 ? code : 63;
     }
     this.#end();

@@ -4,16 +4,16 @@
  * takes reads and writes. A node that cannot serve names no master, so the client goes on to a node that can.
  */
 
-import { type Commands, container } from "./command.ts";
+import { type Commands, container, keyless } from "./command.ts";
 import { latin1 } from "./command_reader.ts";
-import type { RedisPort } from "./server.ts";
+import type { RedisPort } from "./redis_port.ts";
 import { bulk, fields, type Reply, ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
 
-/** The name that most examples for Sentinel use. */
+/** The name of the master in most examples for Sentinel. */
 const COMMON_NAME = "mymaster";
 
-/** Clients want to know how many other sentinels there are. */
+/** Describe this node as the master `name`, with the number of other sentinels. */
 async function master({ server }: Session, name: string): Promise<Reply> {
   const ports = await server.findPorts();
   return fields({
@@ -30,47 +30,37 @@ function addressOf({ node, host, port }: RedisPort) {
   return { ip: bulk(host), port: bulk(String(port)), runid: bulk(node) };
 }
 
-const none = () => [];
-
 const canServe = ({ server }: Session) => server.options.about().refusing === null;
 
 const COMMANDS: Commands = {
-  "get-master-addr-by-name": {
-    arity: 3,
-    summary: "Returns the address of this node, whatever the name, or nothing if the node cannot serve.",
-    run: (client) => {
+  "get-master-addr-by-name": keyless(
+    3,
+    "Returns the address of this node, whatever the name, or nothing if the node cannot serve.",
+    (client) => {
       const { host, port } = client.server.own;
       return canServe(client) ? [bulk(host), bulk(String(port))] : null;
     },
-  },
-  master: {
-    arity: 3,
-    summary: "Describes this node as the master.",
-    run(client, [name]) {
-      if (canServe(client)) return master(client, latin1(name!));
-      throw new ReplyError("ERR No such master with that name"); // as Redis says it
-    },
-  },
-  masters: {
-    arity: 2,
-    summary: "Describes this node as the master, under the names that clients look for.",
-    run(client) {
+  ),
+  master: keyless(3, "Describes this node as the master.", (client, [name]) => {
+    if (canServe(client)) return master(client, latin1(name!));
+    throw new ReplyError("ERR No such master with that name"); // the error message of Redis
+  }),
+  masters: keyless(
+    2,
+    "Describes this node as the master, under the names that clients look for.",
+    (client) => {
       const names = canServe(client) ? [...new Set([COMMON_NAME, client.server.options.ring().cluster])] : [];
       return Promise.all(names.map((name) => master(client, name)));
     },
-  },
-  sentinels: {
-    arity: 3,
-    summary: "Returns the Redis ports of the other living nodes.",
-    async run({ server }) {
-      const [, ...others] = await server.findPorts();
-      return others.map((port) =>
-        fields({ name: bulk(port.node), ...addressOf(port), flags: bulk("sentinel") })
-      );
-    },
-  },
-  replicas: { arity: 3, summary: "Returns an empty list: every node is a master.", run: none },
-  slaves: { arity: 3, summary: "The same as REPLICAS.", run: none },
+  ),
+  sentinels: keyless(3, "Returns the Redis ports of the other living nodes.", async ({ server }) => {
+    const [, ...others] = await server.findPorts();
+    return others.map((port) =>
+      fields({ name: bulk(port.node), ...addressOf(port), flags: bulk("sentinel") })
+    );
+  }),
+  replicas: keyless(3, "Returns an empty list: every node is a master.", () => []),
+  slaves: keyless(3, "The same as REPLICAS.", () => []),
 };
 
 export const SENTINEL: Commands = {

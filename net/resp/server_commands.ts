@@ -1,6 +1,14 @@
 /** Commands that ask about the node and its commands. */
 
-import { type Arguments, type Command, type Commands, container, patternIn, word } from "./command.ts";
+import {
+  type Arguments,
+  type Command,
+  type Commands,
+  container,
+  keyless,
+  patternIn,
+  word,
+} from "./command.ts";
 import { latin1 } from "./command_reader.ts";
 import { matches } from "./glob.ts";
 import { bulk, fields, type Reply, ReplyError } from "./reply.ts";
@@ -26,7 +34,7 @@ function sections({ server }: Session): Readonly<Record<string, Readonly<Record<
     clients: { connected_clients: sessions.size, blocked_clients: 0 },
     memory: { used_memory: memoryBytes() },
     stats: { total_connections_received: connectionCount, total_commands_processed: commandCount },
-    // Clients such as ioredis wait while the node cannot serve.
+    // While `loading` is 1, clients such as ioredis wait. So it is 1 while the node cannot serve.
     persistence: { loading: Number(about().refusing !== null), aof_enabled: 1 },
     replication: { role: "master", connected_slaves: 0 },
     cluster: { cluster_enabled: 1 },
@@ -85,40 +93,25 @@ function named(names: Arguments): (readonly [string, Command | undefined])[] {
 }
 
 const COMMAND: Commands = {
-  count: { arity: 2, summary: "Returns the number of commands.", run: () => Object.keys(COMMANDS).length },
-  list: {
-    arity: -2,
-    summary: "Returns the names of all commands.",
-    run: () => Object.keys(COMMANDS).map(bulk),
-  },
-  info: {
-    arity: -2,
-    summary: "Describes commands for programs.",
-    run: (_, names) =>
-      named(names).map(([name, command]) => command === undefined ? null : description(name, command)),
-  },
-  docs: {
-    arity: -2,
-    summary: "Describes commands for people.",
-    run: (_, names) =>
-      new Map(
-        named(names).flatMap(([name, command]) =>
-          command === undefined
-            ? []
-            : [[bulk(name), fields({ summary: bulk(command.summary), group: bulk(groupOf(name)) })] as const]
-        ),
-      ),
-  },
-  getkeys: {
-    arity: -3,
-    summary: "Returns the arguments of a command that are keys.",
-    run(_, words) {
-      const found = findCommand(words);
-      if (found instanceof ReplyError) throw new ReplyError("ERR Invalid command specified");
-      if (found.keys.length === 0) throw new ReplyError("ERR The command has no key arguments");
-      return found.keys;
-    },
-  },
+  count: keyless(2, "Returns the number of commands.", () => Object.keys(COMMANDS).length),
+  list: keyless(-2, "Returns the names of all commands.", () => Object.keys(COMMANDS).map(bulk)),
+  info: keyless(-2, "Describes commands for programs.", (_, names) => {
+    return named(names).map(([name, command]) => command === undefined ? null : description(name, command));
+  }),
+  docs: keyless(-2, "Describes commands for people.", (_, names) => {
+    const docs = new Map<Reply, Reply>();
+    for (const [name, command] of named(names)) {
+      if (command === undefined) continue;
+      docs.set(bulk(name), fields({ summary: bulk(command.summary), group: bulk(groupOf(name)) }));
+    }
+    return docs;
+  }),
+  getkeys: keyless(-3, "Returns the arguments of a command that are keys.", (_, words) => {
+    const found = findCommand(words);
+    if (found instanceof ReplyError) throw new ReplyError("ERR Invalid command specified");
+    if (found.keys.length === 0) throw new ReplyError("ERR The command has no key arguments");
+    return found.keys;
+  }),
 };
 
 export const SERVER: Commands = {
@@ -127,20 +120,20 @@ export const SERVER: Commands = {
     arity: -1,
     run: () => Object.entries(COMMANDS).map(([name, command]) => description(name, command)),
   },
-  info: { arity: -1, summary: "Describes the node.", run: info },
+  info: keyless(-1, "Describes the node.", info),
   config: container("config", "Returns settings that Redis clients read.", {
-    get: { arity: -3, summary: "Returns the settings whose names match.", run: config },
+    get: keyless(-3, "Returns the settings whose names match.", config),
   }),
-  role: { arity: 1, summary: "Returns master: every node takes writes.", run: () => [bulk("master"), 0, []] },
-  time: {
-    arity: 1,
-    summary: "Returns the time of the cluster: seconds since 1970, and microseconds.",
-    run({ server }) {
+  role: keyless(1, "Returns master: every node takes writes.", () => [bulk("master"), 0, []]),
+  time: keyless(
+    1,
+    "Returns the time of the cluster: seconds since 1970, and microseconds.",
+    ({ server }) => {
       const nowMs = server.wallMs();
       return [Math.floor(nowMs / 1_000), Math.floor(nowMs % 1_000 * 1_000)].map((part) => bulk(String(part)));
     },
-  },
+  ),
   module: container("module", "Lists modules.", {
-    list: { arity: 2, summary: "Returns an empty list.", run: () => [] },
+    list: keyless(2, "Returns an empty list.", () => []),
   }),
 };

@@ -5,10 +5,8 @@
  * by side, because each takes several messages between nodes. Commands with the same key run one after the other. The
  * replies are always sent in the order of the commands.
  *
- * A reply waits in memory for the replies to all earlier commands. So the commands that have no reply yet may use only
- * {@link MOST_KEYS} keys together, and the next command waits. A command with more keys runs alone.
- *
- * @module
+ * A reply waits in memory until the replies to all earlier commands are sent. To limit this memory, the commands under
+ * way use at most {@link MOST_KEYS} keys together, and further commands wait. A command with more keys runs alone.
  */
 
 import type { User } from "../../actors/access/users.ts";
@@ -16,19 +14,18 @@ import { type Connection, NetworkError } from "../../actors/runtime/environment.
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import { gather, MOST_KEYS } from "./gather.ts";
 import { KeyOrder } from "./key_order.ts";
-import { InFlight } from "../wire/in_flight.ts";
+import { InFlight } from "../wire/window.ts";
 import { ARGUMENT_OVERHEAD_BYTES, CommandReader, ProtocolError } from "./command_reader.ts";
-import type { Server } from "./server.ts";
+import type { Server } from "./redis_port.ts";
 import { type Reply, ReplyError, ReplyWriter } from "./reply.ts";
 import { RequestFailed } from "./store.ts";
 import { type Call, findCommand } from "./table.ts";
 
-/** The place of a reply among the replies that cannot be sent yet. `reply` is undefined while the command runs. */
+/** A command that runs, or whose reply waits until earlier replies are sent. `reply` is undefined while it runs. */
 interface Place {
   reply: Reply | undefined;
-  /** The size of the command. */
   readonly sizeBytes: number;
-  /** The part of {@link MOST_KEYS} that the command uses. */
+  /** How many keys the command counts as, for the limit {@link MOST_KEYS}. */
   readonly keyCount: number;
 }
 
@@ -36,15 +33,11 @@ interface Place {
 interface Transaction {
   readonly calls: Call[];
   sizeBytes: number;
-  /** Whether a command was refused. EXEC then runs none of them. */
+  /** Whether a command of the transaction was refused. EXEC then runs none of its commands. */
   isBroken: boolean;
 }
 
-/** The connection of one client. */
 export class Session {
-  /** A number that no other connection of this port has had. */
-  readonly id: number;
-  readonly server: Server;
   /** The user who has logged in; null if nobody has. */
   user: User | null = null;
   /** The name that the client has given its connection. */
@@ -54,15 +47,15 @@ export class Session {
   /** The channels and patterns to which the client has subscribed. Nothing is ever published. */
   readonly subscriptions = { channels: new Set<string>(), patterns: new Set<string>() };
   transaction: Transaction | null = null;
-  /** Whether the connection is closed when the replies so far are sent. */
+  /** Whether to close the connection as soon as the commands that have begun are answered. */
   isQuitting = false;
-  /** How often commands of this connection have changed a key or an item. */
+  /** How often commands of this connection have changed a key, or an item of a collection. */
   writes = 0;
-  readonly #connection: Connection;
   readonly #reader = new CommandReader();
   #writer = new ReplyWriter();
   #spare = new ReplyWriter();
-  #isFlushing = false;
+  /** Whether there are replies that the client has not read. */
+  isFlushing = false;
   #isClosed = false;
   /** When the client last sent something, or read a part of a reply. */
   #lastActiveAt: number;
@@ -73,20 +66,16 @@ export class Session {
   /** Called when a reply was written or sent, or the connection was closed. */
   #waiters: (() => void)[] = [];
 
-  constructor(id: number, connection: Connection, server: Server) {
-    this.id = id;
-    this.server = server;
-    this.#connection = connection;
+  /** @param id a number that no other connection of this port has had */
+  constructor(readonly id: number, readonly connection: Connection, readonly server: Server) {
     this.#lastActiveAt = server.environment.clock.now();
     this.#reader.isTrusted = this.isLoggedIn;
   }
 
-  /** Whether the client may use keys. */
   get isLoggedIn(): boolean {
-    return !this.server.hasUsers || this.user !== null;
+    return !this.server.options.hasUsers || this.user !== null;
   }
 
-  /** The version of the Redis protocol. */
   get protocol(): 2 | 3 {
     return this.#writer.protocol;
   }
@@ -95,9 +84,8 @@ export class Session {
     this.#writer.protocol = this.#spare.protocol = version;
   }
 
-  /** The address of the client. */
   get remote(): string {
-    const { host, port } = this.#connection.remote;
+    const { host, port } = this.connection.remote;
     return `${host}:${port}`;
   }
 
@@ -106,35 +94,22 @@ export class Session {
     return this.#replies.length > 0 ? 0 : this.server.environment.clock.now() - this.#lastActiveAt;
   }
 
-  /** Whether there are replies that the client has not read. */
-  get hasUnread(): boolean {
-    return this.#isFlushing;
-  }
-
   /** Whether the client waits for a reply. */
   get isBusy(): boolean {
-    return this.#replies.length > 0 || this.hasUnread;
+    return this.#replies.length > 0 || this.isFlushing;
   }
 
-  /** Log a user in. */
-  logIn(user: User): void {
+  setUser(user: User | null): void {
     this.user = user;
-    this.#reader.isTrusted = true;
-  }
-
-  /** Forget the user who has logged in. */
-  logOut(): void {
-    this.user = null;
     this.#reader.isTrusted = this.isLoggedIn;
   }
 
-  /** Run commands until the client hangs up. */
   async run(): Promise<void> {
     try {
       while (!this.#isClosed && !this.isQuitting) {
         const words = this.#reader.next();
         if (words === null) {
-          const count = await this.#connection.read(this.#reader.space());
+          const count = await this.connection.read(this.#reader.space());
           if (count === null) break; // the client sends no more commands, but may still read its replies
           this.#lastActiveAt = this.server.environment.clock.now();
           this.#reader.fed(count);
@@ -144,12 +119,12 @@ export class Session {
         const keyCount = keyCountOf(call);
         if (!this.#hasRoom(keyCount)) await this.#until(() => this.#hasRoom(keyCount));
         if (this.#isClosed) break;
-        this.#answer(this.#take(call, words), sizeOf(words), keyCount);
+        this.answer(this.#take(call, words), sizeOf(words), keyCount);
       }
       await this.#until(() => !this.isBusy);
     } catch (error) {
       if (error instanceof ProtocolError) {
-        this.#answer(new ReplyError(`ERR ${error.message}`));
+        this.answer(new ReplyError(`ERR ${error.message}`));
         await this.#until(() => !this.isBusy);
       } else if (!(error instanceof NetworkError)) throw error;
     } finally {
@@ -157,22 +132,16 @@ export class Session {
     }
   }
 
-  /** Take no more commands, and close the connection when the replies so far are sent. */
+  /** Take no more commands, and close the connection as soon as the earlier commands are answered. */
   finish(): void {
     this.isQuitting = true;
     if (!this.isBusy) this.close();
   }
 
-  /** Close the connection at once. */
   close(): void {
     this.#isClosed = true;
-    this.#connection.close();
+    this.connection.close();
     this.#wake();
-  }
-
-  /** Send a reply that answers no command. */
-  push(reply: Reply): void {
-    this.#answer(reply);
   }
 
   /** Run the commands of a transaction. Returns their replies. */
@@ -180,13 +149,14 @@ export class Session {
     const order = new KeyOrder();
     return await gather(calls, (call) => {
       const { command, keys } = call;
-      return this.#start(call, order, command.runsAlone || keys.length > 1 ? null : keys);
+      const { writes } = this;
+      const reply = this.#start(call, order, command.runsAlone || keys.length > 1 ? null : keys);
+      return reply instanceof Promise ? reply.catch((error) => this.#errorReplyOf(error, writes)) : reply;
     });
   }
 
   // --- commands ---------------------------------------------------------------------------------------------
 
-  /** Take a command from the client. Returns its reply. */
   #take(call: Call | ReplyError, words: readonly Uint8Array[]): Reply | Promise<Reply> {
     this.server.commandCount++;
     if (call instanceof ReplyError) {
@@ -195,7 +165,7 @@ export class Session {
     }
     if (!call.command.isOpen) {
       if (!this.isLoggedIn) return new ReplyError("NOAUTH Authentication required.");
-      if (this.user !== null && !this.server.isCurrent(this.user)) {
+      if (this.user !== null && !this.server.options.access.isCurrent(this.user)) {
         this.isQuitting = true;
         return new ReplyError("NOAUTH this user was changed or removed");
       }
@@ -217,36 +187,35 @@ export class Session {
     order: KeyOrder,
     keys: readonly Uint8Array[] | null = call.keys,
   ): Reply | Promise<Reply> {
-    // A client that does not read may have sent many commands with large replies. They wait, and those that only read
-    // are left out if the client hangs up.
+    // If the client does not read its replies, its further commands wait, so that replies do not fill the memory. If
+    // the client then disconnects, the waiting commands that only read keys are skipped.
     const hasRoom = () => this.#unreadBytes < LIMITS.clientOutputBytes;
     const run = () => this.#isClosed && !call.command.isWrite ? null : this.#run(call);
     return order.run(keys, () => hasRoom() ? run() : this.#until(hasRoom).then(run));
   }
 
+  /** Run a command. If the result is a promise, it rejects if the command fails. */
   #run({ command, parameters }: Call): Reply | Promise<Reply> {
-    const { writes } = this;
-    const refuse = (error: unknown) => {
-      // A command may change several keys or items, and then fail.
-      if (error instanceof RequestFailed && this.writes > writes) {
-        return new RequestFailed(error.failure, true);
-      }
-      if (error instanceof ReplyError) return error;
-      this.server.log.error("a Redis command failed because of a bug", { error });
-      return new ReplyError("ERR internal error; the log of the node has the details");
-    };
     try {
-      const reply = command.run(this, parameters);
-      return reply instanceof Promise ? reply.catch(refuse) : reply;
+      return command.run(this, parameters);
     } catch (error) {
-      return refuse(error);
+      return this.#errorReplyOf(error);
     }
+  }
+
+  /** Returns the reply to a command that has thrown an error. `writes` is {@link Session.writes} before the command. */
+  #errorReplyOf(error: unknown, writes = this.writes): ReplyError {
+    // The command has changed something before it failed. So the error must say that the command may have taken effect.
+    if (error instanceof RequestFailed && this.writes > writes) return new RequestFailed(error.failure, true);
+    if (error instanceof ReplyError) return error;
+    this.server.log.error("a Redis command failed because of a bug", { error });
+    return new ReplyError("ERR internal error; the log of the node has the details");
   }
 
   // --- replies ----------------------------------------------------------------------------------------------
 
-  /** Send a reply after the replies to all earlier commands. The numbers are those of the command's {@link Place}. */
-  #answer(reply: Reply | Promise<Reply>, sizeBytes = 0, keyCount = 1): void {
+  /** Send a reply after the replies to all earlier commands. `sizeBytes` and `keyCount` describe the command. */
+  answer(reply: Reply | Promise<Reply>, sizeBytes = 0, keyCount = 1): void {
     if (!(reply instanceof Promise) && this.#replies.length === 0) return void this.#send(reply);
     const place: Place = { reply: undefined, sizeBytes, keyCount };
     this.#inFlight.begin(sizeBytes, keyCount);
@@ -259,42 +228,43 @@ export class Session {
       }
       this.#wake();
     };
-    if (reply instanceof Promise) void reply.then(fill);
+    const { writes } = this;
+    if (reply instanceof Promise) reply.then(fill, (error) => fill(this.#errorReplyOf(error, writes)));
     else fill(reply);
   }
 
-  /** Whether the next command may begin. It waits while too many are under way, or the client reads no replies. */
+  /** Whether the next command may begin. If not, too many commands are under way, or too many replies are unread. */
   #hasRoom(keyCount: number): boolean {
     return !this.#inFlight.isFull(MOST_KEYS + 1 - keyCount, this.#unreadBytes);
   }
 
-  /** The size of the replies that were not sent yet. One of the writers has those that are being sent. */
+  /** The size of all unsent replies. `#spare` contains the replies that are being sent, `#writer` the later ones. */
   get #unreadBytes(): number {
-    return this.#writer.sizeBytes + this.#spare.sizeBytes;
+    return this.#writer.length + this.#spare.length;
   }
 
   /** Write a reply, to be sent at the end of this turn of the event loop. Returns its size. */
   #send(reply: Reply): number {
     if (this.#isClosed) return 0;
-    const before = this.#writer.sizeBytes;
+    const before = this.#writer.length;
     this.#writer.write(reply);
-    if (!this.#isFlushing) {
-      this.#isFlushing = true;
+    if (!this.isFlushing) {
+      this.isFlushing = true;
       queueMicrotask(() => void this.#flush());
     }
-    return this.#writer.sizeBytes - before;
+    return this.#writer.length - before;
   }
 
-  /** Send everything that was written in this turn of the event loop, and then what was written in the meantime. */
+  /** Send all written replies, including those that are written while this function is sending. */
   async #flush(): Promise<void> {
     try {
-      while (this.#writer.sizeBytes > 0 && !this.#isClosed) {
+      while (this.#writer.length > 0 && !this.#isClosed) {
         const writer = this.#writer;
         this.#writer = this.#spare;
         this.#spare = writer;
         const bytes = writer.result;
         for (let at = 0; at < bytes.length;) {
-          at += await this.#connection.write(bytes.subarray(at));
+          at += await this.connection.write(bytes.subarray(at));
           this.#lastActiveAt = this.server.environment.clock.now();
         }
         writer.clear();
@@ -303,7 +273,7 @@ export class Session {
       if (!(error instanceof NetworkError)) throw error;
       this.close();
     } finally {
-      this.#isFlushing = false;
+      this.isFlushing = false;
       this.#wake();
     }
   }
@@ -320,7 +290,7 @@ export class Session {
   }
 }
 
-/** Returns which part of {@link MOST_KEYS} a command uses. */
+/** Returns how many keys a command counts as, for the limit {@link MOST_KEYS}. */
 function keyCountOf(call: Call | ReplyError): number {
   if (call instanceof ReplyError) return 1;
   const { command, parameters, keys } = call;
@@ -328,7 +298,6 @@ function keyCountOf(call: Call | ReplyError): number {
   return Math.min(Math.max(count, 1), MOST_KEYS);
 }
 
-/** Returns the memory that a command takes. */
 function sizeOf(words: readonly Uint8Array[]): number {
   let sizeBytes = words.length * ARGUMENT_OVERHEAD_BYTES;
   for (const { length } of words) sizeBytes += length;

@@ -4,7 +4,7 @@ import type { Connection } from "../../actors/runtime/environment.ts";
 import { macrotask } from "../../actors/runtime/real/clock.ts";
 import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
-import type { Server } from "./server.ts";
+import type { Server } from "./redis_port.ts";
 import { Session } from "./session.ts";
 import { encodeCommand } from "./testing/redis_client.ts";
 
@@ -39,7 +39,11 @@ function served(commands: readonly string[], more: object = {}) {
       const values = [{ value: key, crc32c: 0, writtenMs: 0 }];
       reads.set(decodeUtf8(key), () => resolve({ ok: true, context: new Uint8Array(), values }));
     });
-  const server = { environment: fake().environment, hasUsers: false, requests: { get, ...more } };
+  const server = {
+    environment: fake().environment,
+    options: { hasUsers: false },
+    requests: { get, ...more },
+  };
   const replies = new Session(1, connection, server as unknown as Server).run().then(() => received);
   const answer = (key: string) => {
     reads.get(key)!();
@@ -61,7 +65,7 @@ async function mostReads({ reads, answer }: Pick<ReturnType<typeof served>, "rea
 
 const shown = (key: string) => `$${key.length}\r\n${key}\r\n`;
 
-Deno.test("commands of a pipeline use few keys at the same time, because their values wait in memory", async () => {
+Deno.test("the commands of a pipeline read only a few keys at the same time, because the values wait in memory", async () => {
   const keys = Array.from({ length: 1_000 }, (_, i) => `k${i}`);
   const lines = Array.from({ length: 100 }, (_, i) => keys.slice(10 * i, 10 * i + 10));
   const { reads, answer, replies } = served(["GET slow", ...lines.map((line) => `MGET ${line.join(" ")}`)]);
@@ -76,7 +80,7 @@ Deno.test("commands of a pipeline use few keys at the same time, because their v
   );
 });
 
-Deno.test("a batch uses few keys at the same time, too", async () => {
+Deno.test("the commands of a transaction read only a few keys at the same time, because the values wait in memory", async () => {
   const { replies, ...store } = served([
     "MULTI",
     "GET x",
@@ -97,7 +101,7 @@ Deno.test("a batch uses few keys at the same time, too", async () => {
   );
 });
 
-Deno.test("a client that ends its half of the connection still gets all replies", async () => {
+Deno.test("a client that closes only its sending side of the connection still gets all replies", async () => {
   const { reads, answer, replies } = served(["GET a", "PING"]); // as printf ... | nc does
   await macrotask();
   assertEquals(reads.size, 1);
@@ -106,7 +110,7 @@ Deno.test("a client that ends its half of the connection still gets all replies"
 });
 
 // Found by seed 7610000.
-Deno.test("if a part of DEL has succeeded, an error of the rest says that the key may be gone", async () => {
+Deno.test("if DEL fails after it has deleted a part of the key, the error says that the command may have had an effect", async () => {
   const failure = { ok: false, code: "quorum-unmet", message: "too few replicas", definite: true };
   const { replies, answer } = served(["DEL key"], {
     put: () => Promise.resolve({ ok: true, context: new Uint8Array() }),

@@ -15,8 +15,9 @@ import {
   scanning,
   shuffled,
   taken,
+  writing,
 } from "./collection_commands.ts";
-import { type Arguments, type Command, type Commands, SYNTAX_ERROR } from "./command.ts";
+import { ALL_KEYS, type Arguments, type Command, type Commands, SYNTAX_ERROR } from "./command.ts";
 import { ARGUMENT_OVERHEAD_BYTES } from "./command_reader.ts";
 import { MOST_KEYS } from "./gather.ts";
 import { type Reply, ReplyError } from "./reply.ts";
@@ -33,11 +34,11 @@ async function pop(set: Collection, [countText, ...rest]: Arguments, client: Ses
   return countText === undefined ? members[0] ?? null : new Set<Reply>(members);
 }
 
-/** Make a command that combines several sets. The members are compared as hex. */
+/** Make a command that combines several sets. Members are compared as hex: a JavaScript `Set` cannot compare bytes. */
 function combining(summary: string, combined: (a: Set<string>, b: Set<string>) => Set<string>): Command {
   return {
     arity: -2,
-    keys: [1, -1, 1],
+    keys: ALL_KEYS,
     keyCount: () => MOST_KEYS,
     summary,
     async run(client, keys) {
@@ -46,7 +47,7 @@ function combining(summary: string, combined: (a: Set<string>, b: Set<string>) =
       for (const key of keys) {
         const members = await new Collection(client, key, "set").all();
         for (const { name } of members) sizeBytes += name.length + ARGUMENT_OVERHEAD_BYTES;
-        if (sizeBytes > LIMITS.messageBytes) throw new ReplyError("ERR the sets are too large together");
+        if (sizeBytes > LIMITS.messageBytes) throw new ReplyError("ERR the sets are too large; use SSCAN");
         const one = new Set(members.map(({ name }) => toHex(name)));
         result = result === null ? one : combined(result, one);
       }
@@ -57,15 +58,10 @@ function combining(summary: string, combined: (a: Set<string>, b: Set<string>) =
 
 export const SETS: Commands = {
   ...commandsFor("set", {
-    sadd: {
-      arity: -3,
-      isWrite: true,
-      summary: "Adds members to a set. Returns how many of them are new.",
-      async run(set, members) {
-        const added = await each(members, (member) => member, (member) => set.set(member, NO_VALUE));
-        return added.filter(({ old }) => old === null).length;
-      },
-    },
+    sadd: writing(-3, "Adds members to a set. Returns how many of them are new.", async (set, members) => {
+      const added = await each(members, (member) => member, (member) => set.set(member, NO_VALUE));
+      return added.filter(({ old }) => old === null).length;
+    }),
     srem: deleting("Removes members. Returns how many of them existed."),
     smembers: readingAll(
       "Returns all members.",

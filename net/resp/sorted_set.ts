@@ -14,7 +14,7 @@ export function compareMembers(a: Member, b: Member): number {
   return order(a.score, b.score) || compareBytes(a.name, b.name);
 }
 
-/** Like a difference, but also for infinite numbers. */
+/** Compare two scores. Subtracting them would not work, because the difference of two infinite scores is NaN. */
 function order(a: number, b: number): number {
   return a < b ? -1 : Number(a > b);
 }
@@ -27,24 +27,22 @@ export function scoreIn(argument: Uint8Array, message = "ERR value is not a vali
   return score;
 }
 
-/** The positions of a range are ranks, scores, or names of members that have the same score. */
+/** What the two ends of a range are: ranks, scores, or names of members (if all members have the same score). */
 export type Unit = "rank" | "score" | "lex";
 
 export interface Range {
-  /** Returns the members in the order in which the client wants them. */
+  /** Returns the members in the range, in the order that the client wants. `sorted` has all members of the set. */
   readonly select: <T extends Member>(sorted: readonly T[]) => readonly T[];
   readonly withScores: boolean;
 }
 
-/** The options of a command that are given by its name. */
+/** How a command reads its range. ZREVRANGEBYSCORE, for example, has the unit `score` and is reverse. */
 export interface RangeKind {
   readonly unit?: Unit;
   readonly isReverse?: boolean;
-  /** The words that the client may add. */
   readonly options?: readonly string[];
 }
 
-/** Read a range: two positions and options. */
 export function rangeIn(
   [first, last, ...words]: Arguments,
   { unit = "rank", isReverse = false, options = [] }: RangeKind = {},
@@ -57,7 +55,7 @@ export function rangeIn(
     if (option === "withscores") withScores = true;
     else if (option === "rev") isReverse = true;
     else if (option === "limit" && at + 2 < words.length) {
-      limit = [Number(int64Argument(words[++at])), Number(int64Argument(words[++at]))]; // may be 2^63 - 1
+      limit = [Number(int64Argument(words[++at])), Number(int64Argument(words[++at]))]; // rounds large numbers
     } else if (option === "byscore") unit = "score";
     else if (option === "bylex") unit = "lex";
     else throw new ReplyError(SYNTAX_ERROR);
@@ -79,7 +77,7 @@ export function rangeIn(
     };
     return { select, withScores };
   }
-  // A reverse range begins with the greatest position.
+  // For a reverse range, clients send the greater end first.
   const [least, greatest] = isReverse ? [last!, first!] : [first!, last!];
   const [isAfter, isBefore] = [boundIn(unit, least, 1), boundIn(unit, greatest, -1)];
   const [offset, count] = limit ?? [0, -1];
@@ -91,7 +89,7 @@ export function rangeIn(
   return { select, withScores };
 }
 
-/** Returns whether a member is on the inner side of an end: after it if `side` is 1, before it if `side` is -1. */
+/** Read the lower end of a range (`side` is 1) or the upper end (-1). The result tells whether a member is inside. */
 function boundIn(unit: "score" | "lex", argument: Uint8Array, side: 1 | -1): (member: Member) => boolean {
   const isOpen = argument[0] === OPEN;
   const rest = argument.subarray(1);
@@ -106,5 +104,5 @@ function boundIn(unit: "score" | "lex", argument: Uint8Array, side: 1 | -1): (me
   return () => isInside(end === "-" ? 1 : -1);
 }
 
-/** The characters before a position. The range does not contain an open position itself. */
+/** The first character of an end of a range: `(` excludes the end itself from the range, and `[` includes it. */
 const OPEN = 40, CLOSED = 91; // "(" and "["

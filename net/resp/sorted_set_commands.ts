@@ -16,6 +16,7 @@ import {
   readingSome,
   scanning,
   taken,
+  writing,
 } from "./collection_commands.ts";
 import { type Arguments, type Commands, SYNTAX_ERROR, word } from "./command.ts";
 import { latin1 } from "./command_reader.ts";
@@ -92,14 +93,12 @@ function ranging(
 const names = (members: readonly Member[]): Reply => members.map(({ name }) => name);
 const count = (members: readonly Member[]): Reply => members.length;
 
-/** Make a command that removes the members in a range. */
 function removing(summary: string, unit: Unit): CollectionCommand {
   const remove = async (members: readonly ScoredItem[], set: Collection) =>
     (await gather(members, (member) => set.remove(member))).length;
   return { ...ranging(summary, { unit }, remove), isWrite: true };
 }
 
-/** Make a command that returns the position of a member. */
 function ranking(summary: string, isReverse: boolean): CollectionCommand {
   return {
     arity: -3,
@@ -118,7 +117,7 @@ function ranking(summary: string, isReverse: boolean): CollectionCommand {
   };
 }
 
-/** The command removes the first or the last members. */
+/** Make a command that removes the first members, or with `isReverse` the last ones, and returns them. */
 function popping(summary: string, isReverse: boolean): CollectionCommand {
   return {
     arity: -2,
@@ -137,18 +136,16 @@ function popping(summary: string, isReverse: boolean): CollectionCommand {
 }
 
 export const SORTED_SETS: Commands = commandsFor("zset", {
-  zadd: {
-    arity: -4,
-    isWrite: true,
-    summary: "Adds members with scores. Returns how many are new. Options: NX, XX, GT, LT, CH, INCR.",
-    run: add,
-  },
-  zincrby: {
-    arity: 4,
-    isWrite: true,
-    summary: "Adds a number to the score of a member. No increment is lost.",
-    run: async (set, [amount, name]) => doubleOf({ value: await set.add(name!, latin1(amount!)) }),
-  },
+  zadd: writing(
+    -4,
+    "Adds members with scores. Returns how many are new. Options: NX, XX, GT, LT, CH, INCR.",
+    add,
+  ),
+  zincrby: writing(
+    4,
+    "Adds a number to the score of a member. No increment is lost.",
+    async (set, [amount, name]) => doubleOf({ value: await set.add(name!, latin1(amount!)) }),
+  ),
   zrem: deleting("Removes members. Returns how many of them existed."),
   zscore: reading("Returns the score of a member.", scoreIfAny),
   zmscore: readingSome("Returns the scores of several members.", scoreIfAny),

@@ -10,7 +10,7 @@ const scores = fc.uniqueArray(fc.integer({ min: -5, max: 5 }), { maxLength: 8 })
 const membersOf = (scores: readonly number[]) =>
   scores.map((score) => ({ name: encodeUtf8(String.fromCharCode(104 + score)), score })).sort(compareMembers);
 
-Deno.test("a range of ranks has the same members as a loop over all ranks", () => {
+Deno.test("a range of ranks in a sorted set has the same members as a loop over all ranks", () => {
   fc.assert(
     fc.property(scores, fc.integer({ min: -9, max: 9 }), fc.integer({ min: -9, max: 9 }), fc.boolean(), (
       scores,
@@ -30,7 +30,7 @@ Deno.test("a range of ranks has the same members as a loop over all ranks", () =
   );
 });
 
-Deno.test("a range of scores or names has the same members as a comparison with each", () => {
+Deno.test("a range of scores or names in a sorted set has exactly the members that lie between its ends", () => {
   const end = fc.record({ at: fc.integer({ min: -6, max: 6 }), isOpen: fc.boolean() });
   fc.assert(
     fc.property(scores, end, end, fc.boolean(), fc.nat(3), fc.integer({ min: -1, max: 3 }), (

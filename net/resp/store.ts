@@ -20,7 +20,7 @@ const CODES: Partial<Record<Failure["code"], string>> = {
   timeout: "TIMEOUT",
 };
 
-/** The error reply to a command for which the store has refused a request. */
+/** The error reply to a command that failed because the cluster could not read or write a key. */
 export class RequestFailed extends ReplyError {
   /** @param mayHaveWritten whether the command may have changed a key */
   constructor(readonly failure: Failure, mayHaveWritten = !failure.definite) {
@@ -35,7 +35,7 @@ export function resultOf<T extends { readonly ok: true }>(outcome: T | Failure):
   throw new RequestFailed(outcome);
 }
 
-/** Returns the answer to a request that changes a key, and counts it. @throws {RequestFailed} */
+/** Returns the answer to a request that changes a key, and counts it in `client.writes`. @throws {RequestFailed} */
 export async function written<T extends { readonly ok: true }>(
   client: Session,
   outcome: Promise<T | Failure>,
@@ -50,12 +50,7 @@ export async function read({ server, user }: Session, key: Uint8Array): Promise<
   return youngest(resultOf(await server.requests.get(user, storedKeyOf(key))));
 }
 
-/** Returns when a value expires, as the expiry of another write. */
-export function expiryOf(value: SiblingValue | null): Expiry {
-  return value?.expiresMs === undefined ? {} : { expiresMs: value.expiresMs };
-}
-
-/** Replace the value of a key, and every write that was acknowledged before. */
+/** Write the value of a key. It replaces every write that was acknowledged before. */
 export async function write(
   client: Session,
   key: Uint8Array,

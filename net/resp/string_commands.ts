@@ -1,32 +1,34 @@
-/**
- * Commands for strings.
- *
- * @module
- */
+/** Commands for strings, some of which contain a number. */
 
 import type { Expiry } from "../../actors/lead/change.ts";
+import { int64In, unitsIn } from "../../actors/objects/decimal.ts";
 import {
+  ALL_KEYS,
   type Arguments,
+  type Command,
   type Commands,
   int64Argument,
   integerIn,
-  KEY,
+  reads,
   SYNTAX_ERROR,
   word,
+  writes,
 } from "./command.ts";
+import { latin1 } from "./command_reader.ts";
 import { expiryIn, isTimeOption } from "./expiry_commands.ts";
 import { gather } from "./gather.ts";
 import { type Reply, ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
 import { change, read, write } from "./store.ts";
 
-/** The options of SET. */
 interface SetOptions {
   readonly when: "always" | "absent" | "present";
   readonly wantsOld: boolean;
   readonly keepsExpiry: boolean;
   readonly expiry: Expiry;
 }
+
+const PLAIN: SetOptions = { when: "always", wantsOld: false, keepsExpiry: false, expiry: {} };
 
 function setOptionsIn(client: Session, options: Arguments): SetOptions {
   let when: SetOptions["when"] = "always";
@@ -51,12 +53,19 @@ async function put(client: Session, key: Uint8Array, value: Uint8Array, expiry: 
   return "OK";
 }
 
-async function set(client: Session, [key, value, ...options]: Arguments): Promise<Reply> {
-  const { when, wantsOld, keepsExpiry, expiry } = setOptionsIn(client, options);
-  if (when === "always" && !wantsOld && !keepsExpiry) return await put(client, key!, value!, expiry);
-  const { isWritten, answer } = await change(client, key!, {
+async function set(client: Session, parameters: Arguments): Promise<Reply> {
+  const key = parameters[0]!;
+  const value = parameters[1]!;
+  const { when, wantsOld, keepsExpiry, expiry } = parameters.length === 2
+    ? PLAIN
+    : setOptionsIn(client, parameters.slice(2));
+  if (when === "always" && !wantsOld && !keepsExpiry) {
+    await write(client, key, value, expiry);
+    return "OK";
+  }
+  const { isWritten, answer } = await change(client, key, {
     kind: "set",
-    value: value!,
+    value,
     when,
     keepsExpiry,
     ...expiry,
@@ -72,10 +81,14 @@ function part(value: Uint8Array, first: number, last: number): Uint8Array {
 }
 
 async function getRange(client: Session, [key, first, last]: Arguments): Promise<Reply> {
-  // Clients may write "up to the end" as 2^63 - 1, which JavaScript rounds.
+  // Clients may write "up to the end" as 2^63 - 1. JavaScript rounds this number, which does no harm.
   const [from, to] = [Number(int64Argument(first)), Number(int64Argument(last))];
   const found = await read(client, key!);
   return found === null ? new Uint8Array(0) : part(found.value, from, to);
+}
+
+function getAll(client: Session, keys: Arguments): Promise<Reply> {
+  return gather(keys, async (key) => (await read(client, key))?.value ?? null);
 }
 
 async function pairs(client: Session, items: Arguments): Promise<Reply> {
@@ -98,108 +111,94 @@ async function getEx(client: Session, [key, ...options]: Arguments): Promise<Rep
   return (await change(client, key!, { kind: "expire", only: [], expiresMs })).answer;
 }
 
+const SMALLEST = -(2n ** 63n);
+
+/** Make a command that adds an integer. `amountIn` reads it from the argument after the key. */
+function adding(arity: number, summary: string, amountIn: (given?: Uint8Array) => bigint): Command {
+  return writes(arity, summary, async (client, [key, given]) => {
+    const amount = String(amountIn(given));
+    const { answer } = await change(client, key!, { kind: "increment", amount, isWhole: true });
+    const sum = latin1(answer!);
+    const whole = int64In(sum);
+    if (whole !== null) return whole;
+    // Another client has added a fraction or a huge number at the same time.
+    throw new ReplyError(`ERR the number was incremented, but now it is no integer of 64 bits: ${sum}`);
+  });
+}
+
 export const STRINGS: Commands = {
-  get: {
-    arity: 2,
-    keys: KEY,
-    summary: "Returns the value of a key.",
-    run: async (client, [key]) => (await read(client, key!))?.value ?? null,
-  },
-  mget: {
-    arity: -2,
-    keys: [1, -1, 1],
-    summary: "Returns the values of several keys. It is several GETs, not a snapshot.",
-    run: (client, keys) => gather(keys, async (key) => (await read(client, key))?.value ?? null),
-  },
-  strlen: {
-    arity: 2,
-    keys: KEY,
-    summary: "Returns the size of a value.",
-    run: async (client, [key]) => (await read(client, key!))?.value.length ?? 0,
-  },
-  getrange: { arity: 4, keys: KEY, summary: "Returns a part of a value.", run: getRange },
-  substr: { arity: 4, keys: KEY, summary: "The same as GETRANGE.", run: getRange },
-  set: {
-    arity: -3,
-    keys: KEY,
-    isWrite: true,
-    summary: "Sets the value of a key. It replaces every write that was acknowledged before.",
-    run: set,
-  },
-  setex: {
-    arity: 4,
-    keys: KEY,
-    isWrite: true,
-    summary: "Sets a value that expires after some seconds.",
-    run: (client, [key, time, value]) =>
-      put(client, key!, value!, { expiresMs: expiryIn(client, "setex", "ex", time) }),
-  },
-  psetex: {
-    arity: 4,
-    keys: KEY,
-    isWrite: true,
-    summary: "Sets a value that expires after some milliseconds.",
-    run: (client, [key, time, value]) =>
-      put(client, key!, value!, { expiresMs: expiryIn(client, "psetex", "px", time) }),
-  },
-  mset: {
-    arity: -3,
-    keys: [1, -1, 2],
-    isWrite: true,
-    summary: "Sets several keys. It is several SETs: some may succeed although others fail.",
-    run: pairs,
-  },
-  setnx: {
-    arity: 3,
-    keys: KEY,
-    isWrite: true,
-    summary: "Sets a key if it does not exist.",
-    async run(client, [key, value]) {
-      const set = { kind: "set", value: value!, when: "absent", keepsExpiry: false } as const;
-      return Number((await change(client, key!, set)).isWritten);
-    },
-  },
-  getset: {
-    arity: 3,
-    keys: KEY,
-    isWrite: true,
-    summary: "Sets a key, and returns its old value.",
-    async run(client, [key, value]) {
-      const set = { kind: "set", value: value!, when: "always", keepsExpiry: false } as const;
-      return (await change(client, key!, set)).answer;
-    },
-  },
-  getdel: {
-    arity: 2,
-    keys: KEY,
-    isWrite: true,
-    summary: "Deletes a key, and returns its value.",
-    run: async (client, [key]) => (await change(client, key!, { kind: "delete" })).answer,
-  },
-  append: {
-    arity: 3,
-    keys: KEY,
-    isWrite: true,
-    summary: "Adds bytes at the end of a value. Returns its new size.",
-    run: async (client, [key, value]) =>
-      (await change(client, key!, { kind: "append", value: value! })).sizeBytes,
-  },
-  setrange: {
-    arity: 4,
-    keys: KEY,
-    isWrite: true,
-    summary: "Replaces a part of a value. Returns its new size.",
-    async run(client, [key, offsetText, value]) {
-      const offset = integerIn(offsetText);
+  get: reads(2, "Returns the value of a key.", async (client, parameters) => {
+    return (await read(client, parameters[0]!))?.value ?? null;
+  }),
+  mget: reads(
+    -2,
+    "Returns the values of several keys. It is several GETs, not a snapshot.",
+    getAll,
+    ALL_KEYS,
+  ),
+  strlen: reads(2, "Returns the size of a value.", async (client, [key]) => {
+    return (await read(client, key!))?.value.length ?? 0;
+  }),
+  getrange: reads(4, "Returns a part of a value.", getRange),
+  substr: reads(4, "The same as GETRANGE.", getRange),
+  set: writes(-3, "Sets the value of a key. It replaces every write that was acknowledged before.", set),
+  setex: writes(4, "Sets a value that expires after some seconds.", (client, [key, time, value]) => {
+    return put(client, key!, value!, { expiresMs: expiryIn(client, "setex", "ex", time) });
+  }),
+  psetex: writes(4, "Sets a value that expires after some milliseconds.", (client, [key, time, value]) => {
+    return put(client, key!, value!, { expiresMs: expiryIn(client, "psetex", "px", time) });
+  }),
+  mset: writes(
+    -3,
+    "Sets several keys. It is several SETs: some may succeed although others fail.",
+    pairs,
+    [1, -1, 2],
+  ),
+  setnx: writes(3, "Sets a key if it does not exist.", async (client, [key, value]) => {
+    const set = { kind: "set", value: value!, when: "absent", keepsExpiry: false } as const;
+    return Number((await change(client, key!, set)).isWritten);
+  }),
+  getset: writes(3, "Sets a key, and returns its old value.", async (client, [key, value]) => {
+    const set = { kind: "set", value: value!, when: "always", keepsExpiry: false } as const;
+    return (await change(client, key!, set)).answer;
+  }),
+  getdel: writes(2, "Deletes a key, and returns its value.", async (client, [key]) => {
+    return (await change(client, key!, { kind: "delete" })).answer;
+  }),
+  append: writes(
+    3,
+    "Adds bytes at the end of a value. Returns its new size.",
+    async (client, [key, value]) => (await change(client, key!, { kind: "append", value: value! })).sizeBytes,
+  ),
+  setrange: writes(
+    4,
+    "Replaces a part of a value. Returns its new size.",
+    async (client, [key, at, value]) => {
+      const offset = integerIn(at);
       if (offset < 0) throw new ReplyError("ERR offset is out of range");
       return (await change(client, key!, { kind: "overwrite", offset, value: value! })).sizeBytes;
     },
-  },
-  getex: {
-    arity: -2,
-    keys: KEY,
-    isWrite: true,
-    summary: "Returns a value, and changes when it expires. Options: EX, PX, EXAT, PXAT, PERSIST.",
-    run: getEx,
-  },
+  ),
+  getex: writes(
+    -2,
+    "Returns a value, and changes when it expires. Options: EX, PX, EXAT, PXAT, PERSIST.",
+    getEx,
+  ),
+  incr: adding(2, "Adds 1 to the integer that the value contains. Returns the sum.", () => 1n),
+  decr: adding(2, "Subtracts 1 from the integer that the value contains.", () => -1n),
+  incrby: adding(3, "Adds an integer of 64 bits.", (amount) => int64Argument(amount)),
+  decrby: adding(3, "Subtracts an integer of 64 bits.", (given) => {
+    const amount = int64Argument(given);
+    if (amount === SMALLEST) throw new ReplyError("ERR decrement would overflow");
+    return -amount;
+  }),
+  incrbyfloat: writes(
+    3,
+    "Adds a number with a fraction to the number that the value contains.",
+    async (client, [key, given]) => {
+      const amount = latin1(given!);
+      if (unitsIn(amount) === null) throw new ReplyError("ERR value is not a valid float");
+      return (await change(client, key!, { kind: "increment", amount, isWhole: false })).answer;
+    },
+  ),
 };

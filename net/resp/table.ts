@@ -2,7 +2,6 @@ import { type Arguments, type Command, type Commands, unknownSubcommand, word } 
 import { latin1 } from "./command_reader.ts";
 import { CLUSTER } from "./cluster_commands.ts";
 import { CONNECTION } from "./connection_commands.ts";
-import { COUNTERS } from "./counter_commands.ts";
 import { DENAMO } from "./denamo_commands.ts";
 import { EXPIRY } from "./expiry_commands.ts";
 import { GENERIC } from "./generic_commands.ts";
@@ -15,11 +14,10 @@ import { SORTED_SETS } from "./sorted_set_commands.ts";
 import { STRINGS } from "./string_commands.ts";
 import { TRANSACTIONS } from "./transaction_commands.ts";
 import { ReplyError } from "./reply.ts";
-import { reasonFor } from "./refused_commands.ts";
+import { REFUSALS } from "./refused_commands.ts";
 
-/** The commands of each group. */
 export const GROUPS: Readonly<Record<string, Commands>> = {
-  string: { ...STRINGS, ...COUNTERS },
+  string: STRINGS,
   hash: HASHES,
   set: SETS,
   "sorted-set": SORTED_SETS,
@@ -38,11 +36,9 @@ export function groupOf(name: string): string {
   return Object.keys(GROUPS).find((group) => Object.hasOwn(GROUPS[group]!, name))!;
 }
 
-/** A command with its arguments. */
 export interface Call {
   readonly command: Command;
   readonly parameters: Arguments;
-  /** The arguments that are keys. */
   readonly keys: readonly Uint8Array[];
 }
 
@@ -68,9 +64,9 @@ export function findCommand(words: readonly Uint8Array[]): Call | ReplyError {
 }
 
 function unknown([name, ...rest]: readonly Uint8Array[]): ReplyError {
-  const reason = reasonFor(word(name));
-  if (reason !== undefined) {
-    return new ReplyError(`ERR ${word(name).toUpperCase()} is not supported: ${reason}`);
+  const refusal = REFUSALS.find(({ commands }) => commands.includes(word(name)));
+  if (refusal !== undefined) {
+    return new ReplyError(`ERR ${word(name).toUpperCase()} is not supported: ${refusal.reason}`);
   }
   const shown = rest.slice(0, 8).map((argument) => `'${latin1(argument.subarray(0, 128))}' `).join("");
   return new ReplyError(

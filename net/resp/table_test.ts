@@ -22,7 +22,7 @@ Deno.test("REDIS.md lists every command and subcommand, and every refused comman
   for (const row of [...rows, ...refused]) assert(page.includes(row), `cli/REDIS.md lacks\n${row}`);
 });
 
-Deno.test("no command is both served and refused", () => {
+Deno.test("no Redis command is listed both as supported and as refused", () => {
   assertEquals(
     REFUSALS.flatMap(({ commands }) => commands).filter((name) => Object.hasOwn(COMMANDS, name)),
     [],
@@ -42,7 +42,7 @@ Deno.test("the keys of a command are found among its arguments", () => {
   assertEquals(keys("PING"), []);
 });
 
-Deno.test("a name that every object has is no command", () => {
+Deno.test("names that every JavaScript object has, such as `constructor`, are not taken for commands", () => {
   for (const name of ["constructor", "__proto__", "toString"]) {
     assert(findCommand(words(name)) instanceof ReplyError);
     assert(findCommand(words(`CLIENT ${name}`)) instanceof ReplyError);

@@ -1,6 +1,6 @@
-/** Commands for batches. A batch in denamo has no isolation: other clients may see a part of it. */
+/** Commands for transactions: MULTI and EXEC. They are not isolated: other clients may see a part of the changes. */
 
-import type { Commands } from "./command.ts";
+import { type Commands, keyless } from "./command.ts";
 import { ReplyError } from "./reply.ts";
 
 export const TRANSACTIONS: Commands = {
@@ -40,5 +40,5 @@ export const TRANSACTIONS: Commands = {
       return "OK";
     },
   },
-  unwatch: { arity: 1, summary: "Does nothing, because WATCH is refused.", run: () => "OK" },
+  unwatch: keyless(1, "Does nothing, because WATCH is refused.", () => "OK"),
 };

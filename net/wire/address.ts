@@ -1,8 +1,4 @@
-/**
- * Addresses of the form `host:port`, as configurations and rings have them.
- *
- * @module
- */
+/** Addresses of the form `host:port`, as configurations and rings have them. */
 
 import type { Endpoint } from "../../actors/runtime/environment.ts";
 

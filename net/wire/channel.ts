@@ -1,8 +1,6 @@
 /**
  * A connection that reads and writes frames. All frames that are written in one turn of the event loop are sent
  * together. While they are being sent, the next frames are collected.
- *
- * @module
  */
 
 import { type Clock, type Connection, NetworkError, type Timer } from "../../actors/runtime/environment.ts";
@@ -17,24 +15,16 @@ import { DiallingEnd, type SendTimes } from "./sent_at.ts";
 /** If a write takes at least this long, it had to wait until the other side had room for more bytes. */
 const WAITED_MS = 1;
 
-/** The largest message in each direction, in bytes. Default: the size of one frame. */
-export interface MessageLimits {
-  /** The largest message that this side accepts. */
-  readonly inBytes?: number;
-  /** The largest message that this side sends. */
-  readonly outBytes?: number;
-}
-
 /** A connection that reads and writes frames. They must be small during the handshake, until {@link Channel.open}. */
 export class Channel {
   /** Collects outgoing frames until {@link Channel.flush} sends them. */
   readonly writer: FrameWriter;
+  /** When this side last read something or, if it has read nothing yet, when the channel was created. */
+  lastReadAt: number;
   readonly #connection: Connection;
   readonly #clock: Clock;
   readonly #reader = new FrameReader(LIMITS.handshakeBytes);
   readonly #idle: (() => void)[] = [];
-  #lastReadAt: number;
-  #sentAt: number;
   #tookAt = -Infinity;
   readonly #times: SendTimes;
   #flushing = false;
@@ -46,7 +36,7 @@ export class Channel {
     this.#clock = clock;
     this.#times = times;
     this.writer = new FrameWriter(LIMITS.frameBytes, LIMITS.frameBytes, () => times.stamp(clock.now()));
-    this.#lastReadAt = this.#sentAt = clock.now();
+    this.lastReadAt = clock.now();
   }
 
   /** The address of the other side, for logs. */
@@ -76,33 +66,21 @@ export class Channel {
   }
 
   /**
-   * When something was last read, on this side's clock. If nothing was read yet, the time when the channel was created.
-   */
-  get lastReadAt(): number {
-    return this.#lastReadAt;
-  }
-
-  /**
    * When the other side was last known to be alive. It is alive if it sends something, or if it makes room for a write
    * that had to wait. The second sign matters on a slow link: while the other side is still receiving many bytes, it
    * cannot answer a ping that follows them.
    */
   get aliveAt(): number {
-    return Math.max(this.#lastReadAt, this.#tookAt);
-  }
-
-  /** When the other side sent the frame that was read last: an estimate on this side's clock; see `sent_at.ts`. */
-  get sentAt(): number {
-    return this.#sentAt;
+    return Math.max(this.lastReadAt, this.#tookAt);
   }
 
   /**
-   * End the handshake. From now on, both sides speak the given protocol version, and frames may have their full size. A
-   * message may take several frames if its limit is larger than one frame.
+   * End the handshake. From now on, both sides speak the given protocol version, and frames may have their full size.
+   * `inBytes` and `outBytes` are the largest messages that this side accepts and sends, by default one frame.
    */
   open(
     { minor }: Version,
-    { inBytes = LIMITS.frameBytes, outBytes = LIMITS.frameBytes }: MessageLimits,
+    { inBytes = LIMITS.frameBytes, outBytes = LIMITS.frameBytes }: { inBytes?: number; outBytes?: number },
   ): void {
     this.writer.minor = minor;
     this.#reader.limitBytes = LIMITS.frameBytes;
@@ -172,18 +150,18 @@ export class Channel {
 
   #fed(count: number): void {
     this.#reader.fed(count);
-    this.#lastReadAt = this.#clock.now();
+    this.lastReadAt = this.#clock.now();
   }
 
   #next(): Frame | null {
     const frame = this.#reader.next();
     if (frame === null) return null;
     frame.minor = this.writer.minor;
-    this.#sentAt = this.#times.sentAt(frame.stamp, this.#lastReadAt);
+    frame.sentAt = this.#times.sentAt(frame.stamp, this.lastReadAt);
     return frame;
   }
 
-  /** Close the channel at once. Data that was not sent is lost. Returns the reason of the first call. */
+  /** Close the channel at once. Data that was not sent is lost. If it is closed already, returns the earlier reason. */
   close(reason: string): string {
     if (this.#closed === null) {
       this.#closed = reason;
@@ -223,6 +201,7 @@ export class Channel {
   }
 
   #wake(): void {
+    if (this.#idle.length === 0) return;
     for (const resolve of this.#idle.splice(0)) resolve();
   }
 }

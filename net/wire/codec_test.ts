@@ -3,7 +3,7 @@ import type { ReadAnswer, WriteAnswer } from "../../actors/replica_store/protoco
 import { concatBytes, decodeUtf8 } from "../../actors/runtime/bytes.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import { assert, assertEquals, assertThrows } from "../../actors/runtime/testing/assert.ts";
-import { MESSAGES, RESERVED } from "./codec.ts";
+import { MESSAGES, RESERVED } from "../testing/messages.ts";
 import { type Frame, WireError } from "./frame.ts";
 import { FrameReader } from "./frame_reader.ts";
 import { FrameWriter } from "./frame_writer.ts";
@@ -19,7 +19,7 @@ import {
   WELCOME,
 } from "./messages/handshake.ts";
 import { type Message, readMessage, writeMessage } from "./messages/message.ts";
-import { KEEP, READ, READ_ANSWER, READ_HINT, WRITE, WRITE_ANSWER } from "./messages/replicas.ts";
+import { KEEP, READ, READ_ANSWER, READ_HINT, STORED, WRITE, WRITE_ANSWER } from "./messages/replicas.ts";
 import { DONE, FAILED, FAILURE_CODES, GET, GOT, PUT } from "./messages/requests.ts";
 
 /** Encode a message as one frame. */
@@ -103,6 +103,9 @@ const writeAnswer: fc.Arbitrary<WriteAnswer> = fc.oneof(
 /** Whether a request allows stand-ins. The field may be absent. */
 const standIns = fc.constantFrom({}, { sloppy: true }, { sloppy: false });
 
+/** The fields of a request that are read from the header of its frame, and from the connection. */
+const HEADER = { ticket: fc.constant(1), from: fc.constant("") };
+
 /** Every message, with a generator of bodies for it. */
 const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
   [HELLO, fc.record({ version, facts: fc.option(facts) })],
@@ -166,15 +169,28 @@ const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
       fc.option(fc.record({ answered: u8, needed: u8 }), { nil: {} }),
     ).map(([failure, counts]) => ({ ...failure, ...counts })),
   ],
-  [READ, fc.record({ ...placement, key: blob() })],
+  [
+    READ,
+    fc.record({ ...placement, key: blob(), ...HEADER, deadline: fc.constant(LIMITS.defaultDeadlineMs) }),
+  ],
   [READ_ANSWER, readAnswer],
-  [WRITE, fc.record({ ...placement, stamp: fc.maxSafeNat(), key: blob(), object: blob(100_000) })],
+  [
+    WRITE,
+    fc.record({ ...placement, ...HEADER, stamp: fc.maxSafeNat(), key: blob(), object: blob(100_000) }),
+  ],
   [WRITE_ANSWER, writeAnswer],
   [
     KEEP,
-    fc.record({ ...placement, stamp: fc.maxSafeNat(), target: hex(16), key: blob(), object: blob(100_000) }),
+    fc.record({
+      ...{ ...placement, ...HEADER, stamp: fc.maxSafeNat(), target: hex(16) },
+      ...{ key: blob(), object: blob(100_000) },
+    }),
   ],
-  [READ_HINT, fc.record({ ...placement, key: blob() })],
+  [
+    READ_HINT,
+    fc.record({ ...placement, key: blob(), ...HEADER, deadline: fc.constant(LIMITS.defaultDeadlineMs) }),
+  ],
+  [STORED, fc.array(fc.maxSafeNat())],
   [CONTROL, fc.record({ to: fc.constant("a"), kind: fc.constant("k"), from: fc.constant(""), body: plain })],
   [
     CONTROL_REPLY,
@@ -195,7 +211,7 @@ Deno.test("message numbers are never changed or used again, so this list may onl
   assertEquals(table, [
     ...["1 hello", "2 welcome", "3 refused", "4 ping", "5 pong", "6 about"],
     ...["16 get", "17 put", "18 got", "19 done", "20 failed"],
-    ...["32 read", "33 read-answer", "34 write", "35 write-answer", "36 keep", "37 read-hint"],
+    ...["32 read", "33 read-answer", "34 write", "35 write-answer", "36 keep", "37 read-hint", "38 stored"],
     ...["48 control", "49 control-reply", "50 admin", "51 admin-reply"],
   ]);
   const numbers = [...MESSAGES.map(({ number }) => number), ...RESERVED];
@@ -257,7 +273,7 @@ Deno.test("planted bug: a decoder does not read all bytes of a message; the code
 Deno.test("a count that is too large for the body is refused before memory is allocated for it", () => {
   const body = new Uint8Array(8);
   new DataView(body.buffer).setUint32(4, 0xffff_ffff);
-  assertThrows(() => readMessage(GOT, raw(GOT.number, body)), WireError, "do not fit");
+  assertThrows(() => readMessage(GOT, raw(GOT.number, body)), WireError, "too short");
 });
 
 Deno.test("an unknown failure code or flag is refused", () => {
@@ -265,8 +281,8 @@ Deno.test("an unknown failure code or flag is refused", () => {
   assertThrows(() => readMessage(FAILED, raw(FAILED.number, Uint8Array.of(0, 128))), WireError, "flags 128");
 });
 
-Deno.test("a frame with the number of another message is refused", () => {
-  assertThrows(() => readMessage(GET, raw(PUT.number, new Uint8Array(9))), WireError, "instead of get");
+Deno.test("the decoder of one message type refuses a frame of another type", () => {
+  assertThrows(() => readMessage(GET, raw(PUT.number, new Uint8Array(9))), WireError, 'expected "get"');
 });
 
 Deno.test("a message that cannot be encoded does not change the rest of the output", () => {

@@ -1,10 +1,3 @@
-/**
- * Turns control messages into frames and back, and validates them. An actor or kind that is not in the registry
- * cannot be reached from outside, whatever a frame says.
- *
- * @module
- */
-
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import type { Envelope } from "../../actors/runtime/protocol.ts";
 import { type Shape, shape, ShapeError } from "../../actors/runtime/shape.ts";
@@ -25,29 +18,25 @@ export type ControlRegistry = {
   readonly [actor: string]: { readonly [kind: string]: ControlShapes };
 };
 
-/** An ask that waits for its reply. The codec needs the shape of the reply to validate it. */
+/** A message that was sent with `ask`, and waits for its reply. The codec validates the reply by its shape. */
 interface Asked {
   readonly reply: Shape<unknown>;
   readonly deadline: number;
 }
 
 /**
- * Turns control messages into frames and back. The actors `peers` and `listener` of a node share one codec: `peers`
- * sends the asks, and `listener` receives the replies.
+ * Turns control messages into frames and back, and validates them. A frame cannot reach an actor or a kind that is not
+ * in the registry. The actors `peers` and `listener` of a node share one codec, because `listener` receives the
+ * replies to messages that `peers` has sent.
  */
 export class ControlCodec {
-  readonly #registry: ControlRegistry;
-  readonly #now: () => number;
   readonly #asked = new Map<string, Asked>();
 
-  constructor(registry: ControlRegistry, now: () => number) {
-    this.#registry = registry;
-    this.#now = now;
-  }
+  constructor(readonly registry: ControlRegistry, readonly now: () => number) {}
 
   /**
-   * Write an envelope. Returns false if it is too large, or if too many asks wait for replies. Throws a `RangeError` if
-   * the message is not in the registry, because such a message must not leave its node.
+   * Write an envelope. Returns false if it is too large, or too many messages wait for replies. Throws a `RangeError`
+   * if the message is not in the registry, because such a message must not leave its node.
    */
   encode(writer: FrameWriter, envelope: Envelope): boolean {
     const { to, from, kind, body, ask, failure, deadline } = envelope;
@@ -58,10 +47,10 @@ export class ControlCodec {
     }
     const shapes = this.#find(to.actor, kind);
     if (!shapes) throw new RangeError(`${to.actor}.${kind} is not sent between nodes`);
-    const now = this.#now();
+    const now = this.now();
     const remainingMs = remaining(deadline, now);
     if (ask !== undefined) {
-      if (!shapes.reply) throw new RangeError(`${to.actor}.${kind} cannot be asked between nodes`);
+      if (!shapes.reply) throw new RangeError(`${to.actor}.${kind} has no reply: send it with "tell"`);
       if (this.#asked.size >= LIMITS.asks) this.#forgetLate(now);
       if (this.#asked.size >= LIMITS.asks) return false;
     }
@@ -75,21 +64,21 @@ export class ControlCodec {
   }
 
   /**
-   * Read the envelope in a frame that `peer` sent at `sentAt`. Returns null for a reply that comes after the end of its
-   * ask. Throws a `ShapeError` if the actor or kind does not exist or the body is not valid, and a `WireError` if the
-   * frame contains no control message.
+   * Read the envelope in a frame for the node `self`. Returns null for a reply for which nobody waits any more.
+   * Throws a `ShapeError` if the actor or kind does not exist or the body is not valid, and a `WireError` if the frame
+   * contains no control message.
    */
-  decode(frame: Frame, self: string, peer: string, sentAt: number = this.#now()): Envelope | null {
-    const { number, remainingMs } = frame;
-    if (frame.message === CONTROL_REPLY.number) return this.#decodeReply(frame, self, peer);
+  decode(frame: Frame, self: string): Envelope | null {
+    const { number, remainingMs, sender, sentAt } = frame;
+    if (frame.message === CONTROL_REPLY.number) return this.#decodeReply(frame, self, sender);
     const { to, kind, from, body } = readMessage(CONTROL, frame);
     const shapes = this.#find(to, kind);
     if (!shapes || (number > 0 && !shapes.reply)) {
-      throw new ShapeError("", "a message there is", `${to}.${kind}`);
+      throw new ShapeError("", `the name of a known message instead of ${to}.${kind}`, `${to}.${kind}`);
     }
     return {
       to: { node: self, actor: to },
-      from: { node: peer, actor: from },
+      from: { node: sender, actor: from },
       kind,
       body: shape(shapes.body, body),
       ...(number > 0 ? { ask: number - 1 } : {}),
@@ -109,7 +98,7 @@ export class ControlCodec {
   }
 
   #find(actor: string, kind: string): ControlShapes | undefined {
-    const kinds = Object.hasOwn(this.#registry, actor) ? this.#registry[actor] : undefined;
+    const kinds = Object.hasOwn(this.registry, actor) ? this.registry[actor] : undefined;
     return kinds && Object.hasOwn(kinds, kind) ? kinds[kind] : undefined;
   }
 

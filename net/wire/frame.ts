@@ -1,11 +1,11 @@
 /**
  * A message as it arrives: the header of its frame, and a reader for its body. `frame_reader.ts` reads messages from a
  * byte stream.
- *
- * @module
  */
 
 import { ByteReader } from "../../actors/runtime/byte_reader.ts";
+import { u32At, u64At } from "../../actors/runtime/bytes.ts";
+import { LIMITS } from "../../actors/runtime/limits.ts";
 
 /** Size of a frame's prefix: the length of the frame and its checksum. The checksum does not cover the prefix. */
 export const PREFIX_BYTES = 8;
@@ -18,15 +18,15 @@ export const FLAG_TRACE = 1;
 /** Flag: the body continues in the next frame. Every other flag bit must be 0. */
 export const FLAG_MORE = 2;
 
-/** Why a connection is closed; append-only. */
+/** Why a connection is closed. */
 export type WireErrorCode =
   /** The length is over the limit, or too small for a header. */
   | "bad-length"
   /** The checksum does not match. */
   | "bad-crc"
-  /** A flag is not known, or not allowed here. */
+  /** A flag is unknown, or not allowed in this frame. */
   | "bad-flags"
-  /** The message does not exist, or may not be sent to this side now. */
+  /** The message number is unknown, or the other side may not send this message now. */
   | "unexpected-message"
   /** The body does not have the layout of its message. */
   | "bad-body"
@@ -41,9 +41,9 @@ export class WireError extends Error {
   }
 }
 
-/** Buffers up to this size are kept in memory by the pieces of messages that are in use. */
+/** The size of a normal read buffer. A buffer stays in memory as long as any key or value in it is used. */
 export const BUFFER_BYTES: number = 64 * 1024;
-/** Pieces up to this size are copied if they would keep a larger buffer in memory. */
+/** Keys and values up to this size are copied if they would keep a buffer over `BUFFER_BYTES` in memory. */
 const SMALL_BYTES = 1024;
 
 /**
@@ -58,8 +58,12 @@ export class Frame extends ByteReader {
   number = 0;
   /** Milliseconds until the deadline; 0 if there is none. */
   remainingMs = 0;
-  /** When the frame was sent, in the form that `sent_at.ts` describes. */
+  /** When the frame was sent, by the clock of the side that accepted the connection: see `sent_at.ts`. */
   stamp = 0;
+  /** When the frame was sent: an estimate on this side's clock, which the channel calculates from `stamp`. */
+  sentAt = 0;
+  /** The id of the node that sent the frame; empty if it is not known. */
+  sender = "";
   /** The trace context, if the frame has one. */
   trace: Uint8Array | undefined = undefined;
   /** The minor version of the protocol that both sides speak. The body has no fields of later versions. */
@@ -67,19 +71,27 @@ export class Frame extends ByteReader {
   /** Whether the body continues in the next frame. Always false in a frame from `FrameReader.next`. */
   more = false;
 
+  /** When the sender stops waiting for an answer, on this side's clock. */
+  get deadline(): number {
+    const remainingMs = this.remainingMs === 0 ? LIMITS.defaultDeadlineMs : this.remainingMs;
+    return this.sentAt + Math.min(remainingMs, LIMITS.deadlineMs);
+  }
+
   /** Used by the `FrameReader`: read the frame whose checksummed part is `[at, end)` of `bytes`. */
   open(bytes: Uint8Array<ArrayBuffer>, at: number, end: number): void {
     this.source = bytes;
     this.next = at;
     this.end = end;
-    this.message = this.u8();
-    const flags = this.u8();
+    const header = this.advance(HEADER_BYTES);
+    this.message = bytes[header]!;
+    const flags = bytes[header + 1]!;
     if (flags & ~(FLAG_TRACE | FLAG_MORE)) {
-      throw new WireError("bad-flags", `flags ${flags} of message ${this.message}`);
+      throw new WireError("bad-flags", `message number ${this.message} has unknown flags: ${flags}`);
     }
-    this.number = this.u64();
-    this.remainingMs = this.u32();
-    this.stamp = this.u32();
+    this.number = u64At(bytes, header + 2);
+    if (this.number > Number.MAX_SAFE_INTEGER) this.fail("a number past 2^53-1");
+    this.remainingMs = u32At(bytes, header + 10);
+    this.stamp = u32At(bytes, header + 14);
     this.trace = flags & FLAG_TRACE ? this.bytes(TRACE_BYTES) : undefined;
     this.more = (flags & FLAG_MORE) !== 0;
   }

@@ -11,83 +11,54 @@
  * value that is kept keeps its whole buffer in memory. So connections with little traffic have small buffers, and code
  * that keeps a small value for long must copy it.
  *
- * A message that is too large for one frame arrives in several frames. The reader puts them together, so that no other
- * code needs to know about this.
- *
- * @module
+ * A message that is too large for one frame arrives in several frames, and all but the last one are full. The reader
+ * puts them together, so that no other code needs to know about this. It makes the buffer for the whole message only
+ * when the last frame has arrived. So a few bytes cannot make it allocate a lot of memory.
  */
 
-import { u32At } from "../../actors/runtime/bytes.ts";
+import { concatBytes, u32At } from "../../actors/runtime/bytes.ts";
 import { crc32c } from "../../actors/runtime/crc32c.ts";
 import { BUFFER_BYTES, Frame, HEADER_BYTES, PREFIX_BYTES, WireError } from "./frame.ts";
-import { Parts } from "./parts.ts";
-
-/** The type of {@link crc32c}. Tests plant a bug by replacing this function. */
-export type Checksum = typeof crc32c;
 
 /** The first buffer of a connection has this size, because many connections carry little data. */
 const FIRST_BUFFER_BYTES = 4096;
-/** If less space than this is left in a buffer, it is replaced, unless the rest of a frame fits. */
+/** A buffer with less free space than this is replaced, unless the rest of the current frame fits into it. */
 const LEAST_BYTES = 512;
-/** How much larger the next buffer is, if the connection needs a larger one. */
+/** If a connection needs a larger buffer, the new one is this many times as large. */
 const GROWTH = 4;
 
 /**
  * Cuts a byte stream into frames. The stream may arrive in pieces of any size. Read bytes into {@link
  * FrameReader.space}, report their number with {@link FrameReader.fed}, and then call {@link FrameReader.next} until it
  * returns null.
- *
- * @example
- * ```ts
- * import { FrameReader } from "./frame_reader.ts";
- * import { FrameWriter } from "./frame_writer.ts";
- * import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
- *
- * const writer = new FrameWriter(1024);
- * writer.begin(4, 7, 0);
- * writer.u16(513);
- * assert(writer.end());
- * const reader = new FrameReader(1024);
- * for (const byte of writer.take()[0]!) {
- *   assertEquals(reader.next(), null);
- *   reader.space()[0] = byte;
- *   reader.fed(1);
- * }
- * const frame = reader.next();
- * assert(frame);
- * assertEquals([frame.message, frame.number, frame.u16(), frame.left], [4, 7, 513, 0]);
- * ```
  */
 export class FrameReader {
-  /** The largest frame allowed, in bytes, with its prefix. The limit is raised after the handshake. */
-  limitBytes: number;
-  /** The largest message allowed, in bytes. It may come in several frames. */
-  messageBytes: number;
-  readonly #checksum: Checksum;
   readonly #frame = new Frame();
   #bytes = new Uint8Array(FIRST_BUFFER_BYTES);
   #at = 0;
   #end = 0;
-  /** The size of the frame at `#at`; 0 if its length has not arrived yet. */
+  /** The size of the frame that is arriving; 0 if its length has not arrived yet. */
   #frameBytes = 0;
   /** The size of the next buffer, unless a large frame needs more. */
   #bufferBytes = FIRST_BUFFER_BYTES;
-  readonly #parts = new Parts();
+  /** The header of the first frame of a message that takes several frames; null if no such message is arriving. */
+  #first: Pick<Frame, "message" | "number" | "remainingMs" | "trace"> | null = null;
+  /** If a message takes several frames: the parts of its body that have arrived, and their total size. */
+  #parts: Uint8Array[] = [];
+  #partsBytes = 0;
 
-  /**
-   * @param limitBytes the largest frame allowed
-   * @param checksum replaced in tests
-   * @param messageBytes the largest message allowed, which may come in several frames
-   */
-  constructor(limitBytes: number, checksum: Checksum = crc32c, messageBytes: number = limitBytes) {
-    this.limitBytes = limitBytes;
-    this.messageBytes = messageBytes;
-    this.#checksum = checksum;
-  }
+  constructor(
+    /** The largest frame allowed, in bytes, with its prefix. The limit is raised after the handshake. */
+    public limitBytes: number,
+    /** Calculates the checksum of a frame. Tests replace this function to simulate a bug. */
+    readonly checksum: typeof crc32c = crc32c,
+    /** The largest message allowed, in bytes. It may come in several frames. */
+    public messageBytes: number = limitBytes,
+  ) {}
 
   /** The number of bytes that have arrived and were not returned as messages yet. */
   get waitingBytes(): number {
-    return this.#end - this.#at + this.#parts.sizeBytes;
+    return this.#end - this.#at + this.#partsBytes;
   }
 
   /** Returns the place for the next bytes. After `next` has returned null, it has room for at least one byte. */
@@ -109,10 +80,34 @@ export class FrameReader {
   /** Returns the next complete message; null if more bytes are needed. Throws a {@link WireError} if it is invalid. */
   next(): Frame | null {
     for (let frame = this.#next(); frame !== null; frame = this.#next()) {
-      if (!frame.more && this.#parts.sizeBytes === 0) return frame;
-      if (this.#parts.take(frame)) return frame;
+      if (!frame.more && this.#first === null || this.#assemble(frame)) return frame;
     }
     return null;
+  }
+
+  /**
+   * Add a frame to a message that takes several frames. Returns true if it was the last frame. Then `frame` has the
+   * body of the whole message, and the header of the first frame.
+   */
+  #assemble(frame: Frame): boolean {
+    const { message, number, remainingMs, trace } = frame;
+    if (this.#first === null) this.#first = { message, number, remainingMs, trace };
+    else if (message !== this.#first.message || number !== this.#first.number) {
+      const interrupted = `message ${this.#first.message} was interrupted by message ${message}`;
+      throw new WireError("unexpected-message", interrupted);
+    } else if (trace !== undefined) {
+      throw new WireError("bad-flags", "only the first frame of a message may have a trace context");
+    }
+    this.#partsBytes += frame.left;
+    this.#parts.push(frame.rest());
+    if (frame.more) return false;
+    frame.openBody(concatBytes(...this.#parts));
+    frame.remainingMs = this.#first.remainingMs;
+    frame.trace = this.#first.trace;
+    this.#first = null;
+    this.#parts = [];
+    this.#partsBytes = 0;
+    return true;
   }
 
   #next(): Frame | null {
@@ -123,7 +118,7 @@ export class FrameReader {
     const at = this.#at + PREFIX_BYTES;
     const end = this.#at + this.#frameBytes;
     const expected = u32At(this.#bytes, this.#at + 4);
-    if (this.#checksum(this.#bytes, 0, at, end) !== expected) {
+    if (this.checksum(this.#bytes, 0, at, end) !== expected) {
       throw new WireError("bad-crc", "a frame does not match its CRC-32C");
     }
     this.#at = end;
@@ -131,7 +126,7 @@ export class FrameReader {
     const frame = this.#frame;
     frame.open(this.#bytes, at, end);
     if (frame.more && end - at + PREFIX_BYTES !== this.limitBytes) {
-      throw new WireError("bad-flags", "a message goes on after a frame with room left");
+      throw new WireError("bad-flags", "a message is split, although its first part does not fill a frame");
     }
     return frame;
   }
@@ -139,19 +134,21 @@ export class FrameReader {
   #checkedLength(): number {
     const frameBytes = PREFIX_BYTES + u32At(this.#bytes, this.#at);
     if (frameBytes > this.limitBytes) {
-      throw new WireError("bad-length", `a frame of ${frameBytes} bytes, limit ${this.limitBytes}`);
+      const excess = `a frame of ${frameBytes} bytes exceeds the limit of ${this.limitBytes}`;
+      throw new WireError("bad-length", excess);
     }
     if (frameBytes < PREFIX_BYTES + HEADER_BYTES) {
-      throw new WireError("bad-length", `a frame of ${frameBytes} bytes is no frame`);
+      throw new WireError("bad-length", `a frame of ${frameBytes} bytes is too short for its header`);
     }
-    const messageBytes = this.#parts.sizeBytes + frameBytes;
+    const messageBytes = this.#partsBytes + frameBytes;
     if (messageBytes > this.messageBytes) {
-      throw new WireError("bad-length", `a message of ${messageBytes} bytes, limit ${this.messageBytes}`);
+      const excess = `a message of ${messageBytes} bytes exceeds the limit of ${this.messageBytes}`;
+      throw new WireError("bad-length", excess);
     }
     return frameBytes;
   }
 
-  /** Begin a new buffer, and move the part of a frame that has arrived to it. */
+  /** Begin a new buffer, and move the unfinished frame into it. */
   #replaceBuffer(): void {
     const start = this.#bytes.subarray(this.#at, this.#end);
     const largeBytes = Math.min(this.#frameBytes, GROWTH * start.length);

@@ -3,7 +3,7 @@ import { concatBytes, equalBytes, u32At } from "../../actors/runtime/bytes.ts";
 import { crc32c } from "../../actors/runtime/crc32c.ts";
 import { assert, assertEquals, assertThrows } from "../../actors/runtime/testing/assert.ts";
 import { WireError } from "./frame.ts";
-import { type Checksum, FrameReader } from "./frame_reader.ts";
+import { FrameReader } from "./frame_reader.ts";
 import { FrameWriter, LARGE_BYTES } from "./frame_writer.ts";
 
 const LIMIT = 1 << 20;
@@ -110,7 +110,7 @@ Deno.test("a frame length is refused if it is smaller than a header or one byte 
 });
 
 /** Check that a reader refuses a frame in which a single bit was flipped, for every bit after the length. */
-function noFlippedBitPasses(checksum?: Checksum): void {
+function noFlippedBitPasses(checksum?: typeof crc32c): void {
   const one = { message: 17, number: 1, remainingMs: 1, trace: undefined, body: new Uint8Array(40).fill(3) };
   const stream = encode([one]);
   for (let bit = 32; bit < stream.length * 8; bit++) { // the first 32 bits are the length, which has no checksum
@@ -128,7 +128,7 @@ Deno.test("no flipped bit passes the checksum", () => noFlippedBitPasses());
 
 Deno.test("planted bug: a reader that skips the checksum is caught", () => {
   // A checksum function with a planted bug: it returns the checksum in front of the bytes, which always matches.
-  const blind: Checksum = (bytes, _seed, start = 0) => u32At(bytes, start - 4);
+  const blind: typeof crc32c = (bytes, _seed, start = 0) => u32At(bytes, start - 4);
   assertThrows(() => noFlippedBitPasses(blind), Error, "Expected function to throw");
 });
 
@@ -145,7 +145,7 @@ Deno.test("a frame with an unknown flag is refused", () => {
   assertEquals(assertThrows(() => decode(stream, () => 100), WireError).code, "bad-flags");
 });
 
-Deno.test("a frame whose number is over 2^53 - 1 is refused, not rounded", () => {
+Deno.test("a frame whose request number is over 2^53 - 1 is refused, and the number is not rounded", () => {
   const stream = encode([{
     message: 1,
     number: 1,
@@ -195,7 +195,7 @@ Deno.test("a large value is sent without being copied, and is received in its ow
   assertEquals(content!.body.buffer.byteLength, body.length + 26);
 });
 
-Deno.test("a small piece of a message keeps at most 64 KiB in memory, and not a whole large frame", () => {
+Deno.test("a reference to a small part of a received message keeps at most 64 KiB in memory, not a whole large frame", () => {
   const reader = new FrameReader(LIMIT);
   const writer = new FrameWriter(LIMIT);
   for (const size of [100, 200_000]) {
@@ -326,7 +326,7 @@ function frameWith(flags: number, each: Content): Uint8Array<ArrayBuffer> {
   return bytes;
 }
 
-Deno.test("a message of several frames is refused if a frame is not full or has another header", () => {
+Deno.test("a message of several frames is refused if a frame before the last is not full, or if the headers differ", () => {
   const full = frameWith(2, sized(FRAME - 26));
   const refused = (...frames: Uint8Array[]) => {
     const reader = new FrameReader(FRAME, crc32c, MESSAGE);

@@ -1,13 +1,11 @@
 /**
  * Writes frames. Each connection has one output buffer, which collects all frames that are written in one turn of the
  * event loop.
- *
- * @module
  */
 
 import { crc32c } from "../../actors/runtime/crc32c.ts";
 import { ByteWriter } from "../../actors/runtime/byte_writer.ts";
-import { putU32, u32At, u64At } from "../../actors/runtime/bytes.ts";
+import { putU32, putU64, u32At, u64At } from "../../actors/runtime/bytes.ts";
 import { FLAG_MORE, FLAG_TRACE, HEADER_BYTES, PREFIX_BYTES, TRACE_BYTES } from "./frame.ts";
 
 /** Pieces of a message of at least this size are not copied into the buffer, but go directly to the socket. */
@@ -20,10 +18,12 @@ const LARGEST_BUFFER_BYTES = 64 * 1024;
  * {@link FrameWriter.end}. Then {@link FrameWriter.take} returns the data for the socket, in one chunk unless
  * there is much of it.
  *
- * A full buffer is replaced by a larger one. A buffer of the largest size becomes a chunk, and the frame continues
- * in a new buffer. A message that is larger than one frame is cut into several frames when it ends.
+ * A full buffer is replaced by a larger one. If it has the largest size already, it becomes a chunk, and the frame
+ * continues in a new buffer. A message that is larger than one frame is cut into several frames when it ends.
  */
 export class FrameWriter extends ByteWriter {
+  /** The total size of the finished frames that {@link FrameWriter.take} has not returned yet. */
+  sizeBytes = 0;
   /** The largest message that may be written, in bytes. It may take several frames. */
   messageBytes: number;
   /** The minor version of the protocol that both sides speak. Fields of later versions are left out. */
@@ -32,10 +32,8 @@ export class FrameWriter extends ByteWriter {
   /** The start of the current chunk in the buffer. */
   #chunkAt = 0;
   #chunks: Uint8Array[] = [];
-  #sizeBytes = 0;
 
-  // The state of the current frame: the position of its prefix, and the checksum and the length of its bytes before
-  // `#crcAt`.
+  // The unfinished frame. Its bytes before the position `#crcAt` have the checksum `#crc` and the length `#length`.
   #prefix = this.target;
   #prefixAt = 0;
   #chunksBefore = 0;
@@ -52,19 +50,7 @@ export class FrameWriter extends ByteWriter {
     this.messageBytes = messageBytes;
   }
 
-  /** The total size of the finished frames that {@link FrameWriter.take} has not returned yet. */
-  get sizeBytes(): number {
-    return this.#sizeBytes;
-  }
-
-  /**
-   * Start a frame.
-   *
-   * @param message the message number
-   * @param number the number of the request to which the message belongs, an integer from 0 to 2^53 - 1
-   * @param remainingMs milliseconds until the deadline; 0 if there is none
-   * @param trace a trace context of 25 bytes
-   */
+  /** Start a frame. `message` is the kind of the message. `Header` in `messages/message.ts` describes the rest. */
   begin(message: number, number: number, remainingMs: number, trace?: Uint8Array): void {
     this.#begin(message, trace ? FLAG_TRACE : 0, number, remainingMs, this.#stamp(), trace);
   }
@@ -82,15 +68,16 @@ export class FrameWriter extends ByteWriter {
     this.#chunksBefore = this.#chunks.length;
     this.#prefix = this.target;
     this.#prefixAt = this.next;
-    this.next += PREFIX_BYTES;
-    this.#crcAt = this.next;
+    const at = this.#crcAt = this.next + PREFIX_BYTES;
     this.#crc = 0;
     this.#length = 0;
-    this.u8(message);
-    this.u8(flags);
-    this.u64(number);
-    this.u32(remainingMs);
-    this.u32(stamp);
+    this.target[at] = message;
+    this.target[at + 1] = flags;
+    this.next = putU32(
+      this.target,
+      putU32(this.target, putU64(this.target, at + 2, number), remainingMs),
+      stamp,
+    );
     if (!trace) return;
     if (trace.length !== TRACE_BYTES) throw new RangeError("a trace context has 25 bytes");
     this.bytes(trace);
@@ -117,7 +104,7 @@ export class FrameWriter extends ByteWriter {
 
   #seal(): void {
     putU32(this.#prefix, putU32(this.#prefix, this.#prefixAt, this.#length), this.#crc);
-    this.#sizeBytes += PREFIX_BYTES + this.#length;
+    this.sizeBytes += PREFIX_BYTES + this.#length;
   }
 
   /** Replace a frame that is too large by several frames. This is rare, so it need not be fast. */
@@ -175,13 +162,13 @@ export class FrameWriter extends ByteWriter {
     this.#cut();
     const chunks = this.#chunks;
     this.#chunks = [];
-    this.#sizeBytes = 0;
+    this.sizeBytes = 0;
     return chunks;
   }
 
   /** Call this when the socket has taken all data. The buffer is then used again from its start. */
   written(): void {
-    if (this.#sizeBytes === 0) this.next = this.#chunkAt = 0;
+    if (this.sizeBytes === 0) this.next = this.#chunkAt = 0;
   }
 
   protected override grow(sizeBytes: number): void {
@@ -219,7 +206,7 @@ export class FrameWriter extends ByteWriter {
     this.#length += bytes.length;
   }
 
-  /** Add the bytes since the last call to the checksum and the length of the frame. */
+  /** Update the checksum and the length of the frame: include the bytes that were written since the last update. */
   #sum(): void {
     this.#crc = crc32c(this.target, this.#crc, this.#crcAt, this.next);
     this.#length += this.next - this.#crcAt;

@@ -1,8 +1,4 @@
-/**
- * The handshake on the side that connects. This side is a node (a peer) or a client.
- *
- * @module
- */
+/** The handshake on the side that connects. This side is a node (a peer) or a client. */
 
 import { type Environment, NetworkError } from "../../actors/runtime/environment.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
@@ -14,14 +10,15 @@ import type { ProcessLife } from "../../actors/node/lives.ts";
 import { type Facts, HELLO, PROTOCOL_VERSION, REFUSED, type Version, WELCOME } from "./messages/handshake.ts";
 import { readMessage } from "./messages/message.ts";
 
-const SILENT = "hung up in the handshake; perhaps its cluster has a secret, and this side does not know it";
+const SILENT = "the node hung up in the handshake; perhaps it has just stopped, " +
+  "or its cluster has a secret that this side does not know";
 
 /** The handshake failed, because one of the two sides refuses the other. */
 export class HandshakeRefused extends WireError {
   /**
-   * @param refusal the code, as in `RefusalCode`, or `wrong-node`
+   * @param refusal the code, as in `REFUSAL_CODES`, or `wrong-node`
    * @param message for people
-   * @param forgotten a process start of this node that only the other side knows; null if there is none
+   * @param forgotten an earlier start of this node that only the other side remembers; null if there is none
    */
   constructor(readonly refusal: string, message: string, readonly forgotten: ProcessLife | null = null) {
     super("refused", `${refusal}: ${message}`);
@@ -39,7 +36,7 @@ export async function greet(
   own: NodeFacts | null,
   newest: Version = own?.version ?? PROTOCOL_VERSION,
 ): Promise<Facts> {
-  const silence = "no answer to the handshake: it hangs, or is not a denamo node";
+  const silence = "no answer to the handshake: the other side hangs, or is not a denamo node";
   const timer = channel.closeAfter(LIMITS.handshakeMs, silence);
   try {
     channel.send(HELLO, { number: 0 }, { version: newest, facts: own });
@@ -50,7 +47,7 @@ export async function greet(
       throw new HandshakeRefused(code, message, forgotten);
     }
     const { version, facts: theirs } = readMessage(WELCOME, frame);
-    // An object may need several frames. Clients receive objects, and peers send them.
+    // A message with all values of a key may need several frames. Clients receive it, and peers send it.
     channel.open(version, own ? { outBytes: LIMITS.messageBytes } : { inBytes: LIMITS.messageBytes });
     return theirs;
   } finally {
@@ -73,15 +70,15 @@ export async function identify(
   try {
     const facts = await greet(channel, null);
     if (parseAddress(facts.address) !== null) return facts;
-    throw new NetworkError("failed", `the node at ${address} has no address: ${facts.address}`);
+    throw new NetworkError("failed", `the node at ${address} reports a wrong address: ${facts.address}`);
   } finally {
-    channel.close("it was only asked who it is");
+    channel.close("this side only wanted to know which node this is");
   }
 }
 
 /**
- * Throw an error that explains why no valid answer came. If the other side is not a denamo node, its first bytes
- * usually look like the length of a huge frame.
+ * Throw an error that explains why no valid answer came. If the answer begins with an impossible frame length, it comes
+ * from a program that is not a denamo node.
  */
 function explain(error: unknown): never {
   if (error instanceof NetworkError && error.code === "reset") throw new NetworkError("reset", SILENT);

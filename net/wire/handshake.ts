@@ -1,22 +1,17 @@
 /**
  * Decides who may connect to a node. This is checked when a connection begins, and for peers again at regular
  * intervals. All functions are pure.
- *
- * @module
  */
 
 import type { NodeId } from "../../actors/objects/ids.ts";
 import type { Introduction, ProcessLife } from "../../actors/node/lives.ts";
 import type { Facts, Hello, Refused, Version } from "./messages/handshake.ts";
 
-/** The facts about a node. They are read again for every handshake, because a join changes them. */
+/** What a node knows about itself and about others. It is read again for every handshake, because a join changes it. */
 export interface NodeFacts extends Facts {
   /** The newest protocol version that this node speaks. */
   readonly version: Version;
-  /**
-   * Returns a process start of the other node that this node remembers and the other node does not know. Null if there
-   * is none.
-   */
+  /** Returns an earlier start of the other node that only this node remembers; null if there is none. */
   lifeForgottenBy(theirs: Introduction): ProcessLife | null;
   /** Whether this id belongs to a former member. Such a node can never be a member again. */
   isRemoved(id: NodeId): boolean;
@@ -64,10 +59,8 @@ export function validatePeer(theirs: Facts, own: NodeFacts): Refused | null {
   }
   // A node with a newer ring may have become a member in that ring. So it may connect, to send that ring.
   if (!own.isMember(theirs.nodeId) && theirs.epoch <= own.epoch) {
-    return {
-      code: "not-a-member",
-      message: `node ${theirs.nodeId} is not in the ring of epoch ${own.epoch}`,
-    };
+    const message = `node ${theirs.nodeId} is not in the ring of epoch ${own.epoch}`;
+    return { code: "not-a-member", message };
   }
   const forgotten = own.lifeForgottenBy(theirs);
   if (forgotten === null) return null;

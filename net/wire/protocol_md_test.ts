@@ -1,7 +1,7 @@
 import { concatBytes, encodeUtf8, fromHex } from "../../actors/runtime/bytes.ts";
 import { crc32c } from "../../actors/runtime/crc32c.ts";
 import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
-import { MESSAGES } from "./codec.ts";
+import { MESSAGES } from "../testing/messages.ts";
 import { FrameReader } from "./frame_reader.ts";
 import { FrameWriter } from "./frame_writer.ts";
 import { ADDED, PROTOCOL_VERSION, REFUSAL_CODES } from "./messages/handshake.ts";

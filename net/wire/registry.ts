@@ -1,8 +1,4 @@
-/**
- * The registry of control messages: all messages that actors of different nodes may exchange, except requests for keys.
- *
- * @module
- */
+/** All messages that actors of different nodes may exchange, except requests for keys. */
 
 import type { AccessProtocol } from "../../actors/access/protocol.ts";
 import { decodeUsers } from "../../actors/access/users.ts";
@@ -48,7 +44,7 @@ import {
   tagged,
   text,
 } from "../../actors/runtime/shape.ts";
-import type { RedisPortProtocol } from "../resp/server.ts";
+import type { RedisPortProtocol } from "../resp/redis_port.ts";
 import { parseAddress } from "./address.ts";
 import { FAILURE_CODES } from "./messages/requests.ts";
 
@@ -80,96 +76,23 @@ const hostAndPort: Shape<string> = (value, path) => {
   return address;
 };
 
-/** Size of a text for people in a message between members. The address of every member must fit. */
-const MOST_WORDS = 512 * 1024;
-
 const partition = integer(0, LIMITS.partitions - 1);
+const partitions = list(partition, LIMITS.partitions);
+const counts = list(integer(0), LIMITS.partitions);
 const key = bytes(LIMITS.storedKeyBytes, 1);
 const entries = list(record({ key, object: bytes(LIMITS.messageBytes) }), PAGE_ENTRIES);
 const placement = { partition, epoch: integer(1) };
 const cut = nullable(key);
 const digests = list(nullable(bytes(DIGEST_BYTES, DIGEST_BYTES)), TREE_ITEMS);
-
-/** Messages to replica stores about their hash trees. */
-const TREES: Shapes<ReplicaStoreProtocol> = {
-  treeRoots: {
-    body: record({ epoch: integer(1), partitions: list(partition, TREE_ITEMS) }),
-    reply: record({ ok: flag, digests }),
-  },
-  treeDigests: {
-    body: record({ ...placement, cuts: list(cut, TREE_ITEMS) }),
-    reply: record({ ok: flag, digests }),
-  },
-  treeKeys: {
-    body: record({ ...placement, after: cut, upTo: cut, most: optional(integer(1)) }),
-    reply: record({
-      ok: flag,
-      keys: list(record({ key, hash: bytes(HASH_BYTES, HASH_BYTES) }), PAGE_ENTRIES),
-      next: cut,
-      isDamaged: flag,
-    }),
-  },
-  treeObjects: {
-    body: record({ ...placement, keys: list(key, PAGE_ENTRIES) }),
-    reply: record({ ok: flag, entries, done: integer(0, PAGE_ENTRIES), stamp: integer(0) }),
-  },
-  treeMerge: {
-    body: record({ ...placement, entries, stamp: integer(0) }),
-    reply: oneOf("taken", "busy", "refused"),
-  },
-};
-
 const hash = bytes(HASH_BYTES, HASH_BYTES);
-
-/** Messages to replica stores about the collection of tombstones. */
-const REMOVALS: Shapes<ReplicaStoreProtocol> = {
-  hashes: {
-    body: record({ ...placement, keys: list(key, PAGE_ENTRIES) }),
-    reply: record({ ok: flag, hashes: list(nullable(hash), PAGE_ENTRIES) }),
-  },
-  remove: {
-    body: record({ ...placement, keys: list(record({ key, hash }), PAGE_ENTRIES) }),
-    reply: record({ removed: integer(0, PAGE_ENTRIES) }),
-  },
-  standing: {
-    body: record({}),
-    reply: record({
-      isSerious: flag,
-      incomplete: list(partition, LIMITS.partitions),
-      sealed: integer(0),
-    }),
-  },
-};
-
+const keyHashes = list(record({ key, hash }), PAGE_ENTRIES);
 const life = text(64);
 const step = { body: record({ epoch: integer(1), ring: integer(1), life }), reply: record({ ok: flag }) };
 
-/** Messages between collectors. */
-const COLLECTOR: Shapes<CollectorProtocol> = {
-  list: {
-    body: record({ ring: integer(1) }),
-    reply: record({
-      ring: integer(1),
-      isWell: flag,
-      announced: integer(0),
-      life,
-      listed: integer(0),
-    }),
-  },
-  announce: step,
-  close: step,
-  seal: step,
-  collect: { body: step.body, reply: record({ removed: integer(0) }) },
-};
-
 const digest = { epoch: integer(1), checksum: integer(0, 0xffff_ffff) };
 
-/** The address of a member. If the text is not an address, the whole message is refused. */
-const announcement = record({
-  node: hexId(16),
-  life: integer(1, 0xffff_ffff),
-  address: hostAndPort,
-});
+/** A member's id, how often its process has started, and its address. A message with an invalid address is refused. */
+const announcement = record({ node: hexId(16), life: integer(1, 0xffff_ffff), address: hostAndPort });
 
 /** An encoded table of users. */
 const users: Shape<Uint8Array> = (value, path) => {
@@ -179,9 +102,10 @@ const users: Shape<Uint8Array> = (value, path) => {
 };
 
 const figure = real(0, Number.MAX_VALUE);
-const words = text(MOST_WORDS);
+/** A text for people, such as the description of a problem. It may list the addresses of all members. */
+const words = text(512 * 1024);
 
-/** A problem. Members with a newer version may report problems that this version does not know. */
+/** A problem that a member reports. `code` may be any text, because newer releases may have new codes. */
 const problem = record({
   code: text(64) as Shape<ProblemCode>,
   member: nullable(words),
@@ -190,29 +114,6 @@ const problem = record({
   forMs: figure,
   help: list(record({ purpose: words, command: words }), LIMITS.members),
 });
-
-/** Questions to the operators of other members. */
-const OPERATOR: Shapes<OperatorActorProtocol> = {
-  summary: {
-    body: record({}),
-    reply: record({
-      uptimeMs: figure,
-      problems: list(problem, 4 * LIMITS.members),
-      reads: figure,
-      writes: figure,
-      failures: figure,
-      p99Ms: nullable(figure),
-      repairs: figure,
-      equalMs: nullable(figure),
-      dashboard: nullable(text(LIMITS.nameBytes)),
-      keys: figure,
-      diskBytes: figure,
-      hints: list(record({ node: hexId(16), count: figure, bytes: figure }), LIMITS.members),
-      cpuMs: nullable(figure),
-      residentBytes: nullable(figure),
-    }),
-  },
-};
 
 const value = bytes(LIMITS.valueBytes);
 const expiresMs = optional(integer(0));
@@ -234,7 +135,7 @@ const keyChange = record({ key, change, timeoutMs: integer(0), requestId: hexId(
 const changeFailure = record({ code: oneOf(...FAILURE_CODES), message: text(1024), definite: flag });
 const changed = record({
   isWritten: flag,
-  answer: nullable(bytes(LIMITS.valueBytes)),
+  answer: nullable(value),
   sizeBytes: integer(0),
   context: bytes(LIMITS.frameBytes),
 });
@@ -266,12 +167,7 @@ export const CONTROL: {
       body: record({
         message: bytes(GOSSIP_BYTES),
         wallMs: integer(0),
-        collection: record({
-          announced: integer(0),
-          closed: integer(0),
-          sealed: integer(0),
-          isSure: flag,
-        }),
+        collection: record({ announced: integer(0), closed: integer(0), sealed: integer(0), isSure: flag }),
         addresses: optional(list(announcement, MOST_ANNOUNCED)),
       }),
     },
@@ -289,29 +185,76 @@ export const CONTROL: {
   replica_store: {
     progress: {
       body: record({}),
-      reply: record({
-        epoch: integer(1),
-        since: integer(1),
-        ready: list(partition, LIMITS.partitions),
-      }),
+      reply: record({ epoch: integer(1), since: integer(1), ready: partitions }),
     },
-    weigh: {
+    weigh: { body: record({}), reply: record({ partitions, keys: counts, bytes: counts }) },
+    inspect: { body: record({ key, partition }), reply: readAnswer },
+    // messages for comparing hash trees
+    treeRoots: {
+      body: record({ epoch: integer(1), partitions: list(partition, TREE_ITEMS) }),
+      reply: record({ ok: flag, digests }),
+    },
+    treeDigests: {
+      body: record({ ...placement, cuts: list(cut, TREE_ITEMS) }),
+      reply: record({ ok: flag, digests }),
+    },
+    treeKeys: {
+      body: record({ ...placement, after: cut, upTo: cut, most: optional(integer(1)) }),
+      reply: record({ ok: flag, keys: keyHashes, next: cut, isDamaged: flag }),
+    },
+    treeObjects: {
+      body: record({ ...placement, keys: list(key, PAGE_ENTRIES) }),
+      reply: record({ ok: flag, entries, done: integer(0, PAGE_ENTRIES), stamp: integer(0) }),
+    },
+    treeMerge: {
+      body: record({ ...placement, entries, stamp: integer(0) }),
+      reply: oneOf("taken", "busy", "refused"),
+    },
+    // messages for the collection of tombstones
+    hashes: {
+      body: record({ ...placement, keys: list(key, PAGE_ENTRIES) }),
+      reply: record({ ok: flag, hashes: list(nullable(hash), PAGE_ENTRIES) }),
+    },
+    remove: {
+      body: record({ ...placement, keys: keyHashes }),
+      reply: record({ removed: integer(0, PAGE_ENTRIES) }),
+    },
+    standing: {
+      body: record({}),
+      reply: record({ isSerious: flag, incomplete: partitions, sealed: integer(0) }),
+    },
+  },
+  collector: {
+    list: {
+      body: record({ ring: integer(1) }),
+      reply: record({ ring: integer(1), isWell: flag, announced: integer(0), life, listed: integer(0) }),
+    },
+    announce: step,
+    close: step,
+    seal: step,
+    collect: { body: step.body, reply: record({ removed: integer(0) }) },
+  },
+  operator: {
+    summary: {
       body: record({}),
       reply: record({
-        partitions: list(partition, LIMITS.partitions),
-        keys: list(integer(0), LIMITS.partitions),
-        bytes: list(integer(0), LIMITS.partitions),
+        uptimeMs: figure,
+        problems: list(problem, 4 * LIMITS.members),
+        reads: figure,
+        writes: figure,
+        failures: figure,
+        p99Ms: nullable(figure),
+        repairs: figure,
+        equalMs: nullable(figure),
+        dashboard: nullable(text(LIMITS.nameBytes)),
+        keys: figure,
+        diskBytes: figure,
+        hints: list(record({ node: hexId(16), count: figure, bytes: figure }), LIMITS.members),
+        cpuMs: nullable(figure),
+        residentBytes: nullable(figure),
       }),
     },
-    inspect: {
-      body: record({ key, partition }),
-      reply: readAnswer,
-    },
-    ...TREES,
-    ...REMOVALS,
   },
-  collector: COLLECTOR,
-  operator: OPERATOR,
   lead: { apply: { body: keyChange, reply: changeOutcome } },
   redis_port: { address: { body: record({}), reply: record({ address: hostAndPort }) } },
 };

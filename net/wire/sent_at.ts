@@ -23,13 +23,11 @@
  *
  * The frame that arrived fastest gives the best estimate. The estimate is wrong by the time that this frame needed. So
  * a request always seems a little older than it is, and never younger. {@link ALLOWANCE_MS} makes up for this.
- *
- * @module
  */
 
 /**
  * The node subtracts this from the age of every request, because a request may seem older than it is. So the node may
- * still execute a request this long after its deadline. The client is then still waiting for the answer.
+ * execute a request up to this long after its deadline, and clients wait even a little longer for the answer.
  */
 const ALLOWANCE_MS = 200;
 /** How far two monotonic clocks may drift apart, as a share of the time that passes. */
@@ -51,22 +49,7 @@ export interface SendTimes {
   sentAt(stamp: number, nowMs: number): number;
 }
 
-/**
- * The side that has accepted the connection. Both sides write times of this side's clock into their frames.
- *
- * @example
- * ```ts
- * import { DiallingEnd, ListeningEnd } from "./sent_at.ts";
- * import { assertEquals } from "@std/assert";
- *
- * const node = new ListeningEnd();
- * const client = new DiallingEnd();
- * client.sentAt(node.stamp(1_000), 70); // an answer: the node's clock is ahead by 930 ms
- * const stamp = client.stamp(100);
- * assertEquals(node.sentAt(stamp, 1_031), 1_031); // the request came at once
- * assertEquals(node.sentAt(stamp, 61_030), 1_230); // it came after a minute
- * ```
- */
+/** The side that has accepted the connection. Both sides write times of this side's clock into their frames. */
 export class ListeningEnd implements SendTimes {
   stamp(nowMs: number): number {
     return toWire(nowMs);
@@ -92,7 +75,7 @@ export class DiallingEnd implements SendTimes {
   sentAt(stamp: number, nowMs: number): number {
     if (stamp === 0) return nowMs;
     const found = difference(stamp - 1, nowMs);
-    // If this frame was slower than earlier ones, its estimate is too low. Then keep the earlier estimate.
+    // A frame that was slower than earlier ones gives too small a difference between the clocks. Then keep the old one.
     const least = (this.#aheadMs ?? found) - DRIFT * (nowMs - this.#heardAt);
     this.#aheadMs = difference(found, least) > 0 ? found : least;
     this.#heardAt = nowMs;

@@ -41,7 +41,7 @@ Deno.test("clocks that drift apart do not make a request seem late, even after h
   }
 });
 
-Deno.test("after a client was suspended, the next answer from the node corrects its send times", () => {
+Deno.test("if a client's clock stood still for a while, its requests seem too old until it has received the next answer", () => {
   const [node, client] = [new ListeningEnd(), new DiallingEnd()];
   client.sentAt(node.stamp(0), 0);
   // The client's clock stood still for a minute, so its request seems to be a minute old.

@@ -4,25 +4,57 @@
  * When a client has reached the limit, the node reads no more requests from it. If the client sent more requests
  * nevertheless, they would wait in sockets, where the client cannot take them back. In the end, the node would execute
  * them although the client gave up long ago. This would waste work at a time when the node has too much of it. So the
- * client follows the same limit, and keeps further requests to itself. It can give up these requests in time, and it is
- * certain that no node has executed them.
- *
- * @module
+ * client follows the same limit, and keeps further requests to itself. It can give up these requests in time, and
+ * knows that no node has executed them.
  */
 
 import { LIMITS } from "../../actors/runtime/limits.ts";
 
 /** The limit of one connection. It starts low and grows with every answer. */
 export class Window {
-  #allowed: number = LIMITS.firstRequests;
-
   /** How many requests may be under way now. */
-  get size(): number {
-    return Math.min(LIMITS.requestsPerConnection, this.#allowed);
-  }
+  size: number = LIMITS.firstRequests;
 
   /** Record that a request was answered. */
   onAnswer(): void {
-    this.#allowed += 2;
+    this.size = Math.min(LIMITS.requestsPerConnection, this.size + 2);
+  }
+}
+
+/** Every answer reduces the remembered size of the largest answer by this factor, so that it is soon forgotten. */
+const ANSWER_DECAY = 0.9;
+
+/** Counts the requests of one connection, and decides when the node must not read more of them. */
+export class InFlight {
+  /** How many requests have no answer yet. */
+  count = 0;
+  #bytes = 0;
+  /** The size of the largest recent answer. */
+  #answerBytes = 0;
+
+  /** Record that `count` requests have begun. Their total size is `sizeBytes`. */
+  begin(sizeBytes: number, count = 1): void {
+    this.count += count;
+    this.#bytes += sizeBytes;
+  }
+
+  /** Record that `count` requests have ended. Their total size is `sizeBytes`, that of their answers `answerBytes`. */
+  end(sizeBytes: number, answerBytes = 0, count = 1): void {
+    this.count -= count;
+    this.#bytes -= sizeBytes;
+    this.#answerBytes = Math.max(answerBytes / count, this.#answerBytes * ANSWER_DECAY);
+  }
+
+  /**
+   * Whether the node must read no more requests for now: `most` requests or too many bytes are under way, or the client
+   * does not read its answers, of which `queuedBytes` wait to be sent.
+   */
+  isFull(most: number, queuedBytes: number): boolean {
+    return this.count >= most ||
+      // A small request can have a large answer. Assume that each request under way gets an answer as large as recent
+      // answers.
+      this.count * this.#answerBytes >= LIMITS.clientOutputBytes ||
+      this.#bytes >= LIMITS.requestBytesPerConnection ||
+      queuedBytes >= LIMITS.clientOutputBytes;
   }
 }

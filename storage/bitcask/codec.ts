@@ -1,9 +1,6 @@
 /**
- * Encodes and decodes the changes in a bitcask log. `storage/FORMAT.md` describes their bytes.
- *
- * A journal verifies whole records. But bitcask reads a single change from the middle of a record, so each change has a
- * checksum of its own. It also has a sequence number that no other change of the store has. A read checks this number,
- * so it cannot return an older change of the same key.
+ * Encodes and decodes the changes in a bitcask log. `storage/FORMAT.md` describes their bytes, and explains why each
+ * change has a checksum and a sequence number of its own.
  *
  * @module
  */
@@ -17,23 +14,22 @@ import type { FoundRecord } from "../journal/reader.ts";
 import {
   changeAt,
   CHANGES_RECORD,
-  decodeStoreId,
   putChangeHeader,
   REMOVED,
+  STORE_ID_BYTES,
   STORE_ID_RECORD,
 } from "../log_records.ts";
 
 const CRC_BYTES = 4;
-/** The checksum and the sequence number take this many bytes. After them, a change is encoded as in other engines. */
+/** Size of the checksum and the sequence number at the beginning of each encoded change. */
 const PREFIX_BYTES = 12;
-/** Size of a change without its key and its record. */
 export const CHANGE_HEADER_BYTES = 20;
 
 const SCRATCH_BYTES = BY_REFERENCE_BYTES - 1;
-/** Memory for encoded changes. It can be reused at once, because `Journal.append` copies short parts. */
+/** Buffer for encoded changes. Later calls reuse it, because `Journal.append` copies the bytes. */
 let scratch = new Uint8Array(SCRATCH_BYTES);
 
-/** A change in a segment, without its record. */
+/** Describes a change in a segment, but does not contain its record. */
 export interface Placed {
   /** The sequence number of the change. It is greater than that of every earlier change. */
   readonly sequence: number;
@@ -42,20 +38,16 @@ export interface Placed {
   readonly key: Uint8Array;
   /** Size of the record. {@link REMOVED} if the change removes a key or drops a partition. */
   readonly recordBytes: number;
-  /** The offset of the change in the segment. */
   readonly offset: number;
 }
 
-/** A change in a segment, with its record. */
 export interface PlacedChange extends Placed {
-  /** The record. Null if the change removes a key or drops a partition. */
   readonly record: Uint8Array | null;
 }
 
-/** A decoded record of the journal: either the id of the store, or changes. */
+/** A decoded journal record: either a store id or changes, whose arrays share memory with the payload. */
 export interface Content {
   readonly storeId: Uint8Array | null;
-  /** The changes. Their keys and records are views of the payload. */
   readonly changes: readonly PlacedChange[];
 }
 
@@ -72,10 +64,7 @@ export function changeBytes(keyBytes: number, recordBytes: number): number {
   return CHANGE_HEADER_BYTES + keyBytes + (recordBytes === REMOVED ? 0 : recordBytes);
 }
 
-/**
- * Returns the payload of a {@link CHANGES_RECORD} in parts, which are valid until the next call. The first change gets
- * the number `sequence`, and each later change gets the next number.
- */
+/** Encode changes as parts of a payload, valid until the next call. The first change gets the number `sequence`. */
 export function encodeChanges(changes: readonly Change[], sequence: number): Uint8Array[] {
   const parts: Uint8Array[] = [];
   let from = 0;
@@ -86,7 +75,7 @@ export function encodeChanges(changes: readonly Change[], sequence: number): Uin
     const copiedBytes = changeBytes(key.length, isLong ? 0 : record?.length ?? 0);
     if (at + copiedBytes > scratch.length) {
       parts.push(scratch.subarray(from, at));
-      scratch = new Uint8Array(SCRATCH_BYTES); // the parts keep the old memory
+      scratch = new Uint8Array(SCRATCH_BYTES); // `parts` still refers to the old array
       from = at = 0;
     }
     const start = at;
@@ -110,14 +99,13 @@ export function decodeRecord(
   { type, payload, offset }: Pick<FoundRecord, "type" | "payload" | "offset">,
 ): Content | null {
   if (type === STORE_ID_RECORD) {
-    const storeId = decodeStoreId(payload);
-    return storeId && { storeId, changes: [] };
+    return payload.length === STORE_ID_BYTES ? { storeId: payload.slice(), changes: [] } : null;
   }
   const changes = type === CHANGES_RECORD ? decodeChanges(payload, offset + RECORD_HEADER_BYTES) : null;
   return changes && { storeId: null, changes };
 }
 
-/** Decode the changes in a payload, which begins at `payloadOffset` in its segment. Null like {@link decodeRecord}. */
+/** Decode the changes in a payload that begins at `payloadOffset` in its segment. Null if a change is damaged. */
 export function decodeChanges(payload: Uint8Array, payloadOffset = 0): PlacedChange[] | null {
   const changes: PlacedChange[] = [];
   for (let at = 0; at < payload.length;) {

@@ -31,7 +31,7 @@ function joined(parts: readonly Uint8Array[]): Uint8Array {
   return Uint8Array.from(parts.flatMap((part) => [...part]));
 }
 
-Deno.test("bitcask codec: decoding returns the encoded changes with their numbers and offsets", () => {
+Deno.test("bitcask codec: decoding returns the encoded changes with their sequence numbers and offsets", () => {
   const sequences = fc.oneof(fc.nat(10), fc.integer({ min: 2 ** 32 - 5, max: 2 ** 53 - 200 }));
   const property = fc.property(fc.array(change, { maxLength: 12 }), sequences, (changes, first) => {
     const decoded = decodeChanges(joined(encodeChanges(changes, first)));

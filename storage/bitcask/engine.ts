@@ -2,7 +2,7 @@
  * The bitcask engine: keys in memory, records on disk (Sheehy and Smith, "Bitcask: A Log-Structured Hash Table for Fast
  * Key/Value Data", 2010).
  *
- * A hash table in memory, the {@link Keydir}, knows where on disk each record is. So a read takes one seek, and a write
+ * The {@link Keydir}, a hash table in memory, knows where on disk each record is. So a read takes one seek, and a write
  * is an append to a log. The log is a {@link Journal}, and its segments are the data files of bitcask. Hint files let a
  * store open quickly (`hints.ts`), and the {@link Cleaner} takes the place of bitcask's merge.
  *
@@ -24,58 +24,36 @@ import {
 } from "../engine.ts";
 import { asEngineError } from "../files.ts";
 import { type Journal, openJournal } from "../journal/journal.ts";
-import type { JournalOptions } from "../journal/options.ts";
 import { READ_TRIES } from "../journal/reader.ts";
-import {
-  appendStoreId,
-  CHANGES_RECORD,
-  REMOVED,
-  STORE_ID_BYTES,
-  STORE_ID_RECORD,
-  type StoreId,
-} from "../log_records.ts";
+import { appendStoreId, CHANGES_RECORD, newStoreId, REMOVED, type StoreId } from "../log_records.ts";
 import { OpenFiles } from "../open_files.ts";
-import {
-  CHANGE_HEADER_BYTES,
-  changeBytes,
-  decodeRecord,
-  dropOf,
-  encodeChanges,
-  isChange,
-  NOTHING,
-} from "./codec.ts";
+import { changeBytes, decodeRecord, dropOf, encodeChanges, isChange, NOTHING } from "./codec.ts";
 import { HINT_SUFFIX } from "./hint.ts";
 import { Hints } from "./hints.ts";
 import { InFlight } from "./in_flight.ts";
 import type { Keydir } from "./keydir.ts";
-import { copyLive } from "./rewrite.ts";
-import { verifyStore } from "./verify.ts";
-
-export interface BitcaskEngineOptions extends JournalOptions, CleanerOptions {}
 
 const DONE = Promise.resolve();
-/** How many segments stay open for reading. With segments of the default size, they hold 16 GiB together. */
+/** At most this many segment files stay open for reading. */
 const OPEN_SEGMENTS = 256;
+/** The cleaner copies changes into journal records of about this size, so a damaged record loses only a few changes. */
+const BATCH_BYTES = 4096;
 
-/** `verify` checks every change that is read from the disk. Tests replace it to plant a bug. */
-export async function openBitcaskEngine(
-  options: BitcaskEngineOptions,
-  verify: typeof isChange = isChange,
-): Promise<Engine> {
+/** Open a bitcask store. `verify` checks every change that is read from the disk; tests replace it to plant a bug. */
+export async function openBitcaskEngine(options: CleanerOptions, verify = isChange): Promise<Engine> {
   const hints = new Hints(options);
-  const newId = () => options.random.bytes(STORE_ID_BYTES);
   const journal = await openJournal(
     {
       ...options,
       companion: HINT_SUFFIX,
       knownEnd: hints.knownEnd,
-      lossRecord: () => ({ type: STORE_ID_RECORD, payload: newId() }),
+      lossRecord: () => newStoreId(options),
     },
     (record) => decodeRecord({ ...record, offset: 0 }) !== null,
   );
   try {
     const { keydir, id } = hints.load(journal);
-    const storeId = id ?? appendStoreId(journal, newId());
+    const storeId = id ?? appendStoreId(journal, newStoreId(options).payload);
     if (id === null) await journal.sync();
     return new BitcaskEngine(options, journal, keydir, hints, storeId, verify);
   } catch (error) {
@@ -87,7 +65,7 @@ export async function openBitcaskEngine(
 class BitcaskEngine implements Engine, Cleanable {
   readonly storeId: string;
   readonly damageAtOpen: readonly Damage[];
-  readonly #options: BitcaskEngineOptions;
+  readonly #options: CleanerOptions;
   readonly #journal: Journal;
   readonly #keydir: Keydir;
   readonly #hints: Hints;
@@ -99,7 +77,7 @@ class BitcaskEngine implements Engine, Cleanable {
   #closing: Promise<void> | null = null;
 
   constructor(
-    options: BitcaskEngineOptions,
+    options: CleanerOptions,
     journal: Journal,
     keydir: Keydir,
     hints: Hints,
@@ -130,7 +108,6 @@ class BitcaskEngine implements Engine, Cleanable {
     return durable;
   }
 
-  /** Append changes to the journal and update the keydir. */
   #append(changes: readonly Change[]): Promise<void> {
     const journal = this.#journal;
     let sequence = this.#keydir.lastSequence + 1;
@@ -152,22 +129,21 @@ class BitcaskEngine implements Engine, Cleanable {
   }
 
   /**
-   * Returns the record of a key. If a record on the disk does not verify, it is read again, because it may have been
-   * damaged on its way. If it still does not verify, this fails instead of returning null: the key exists, and its
-   * record can be restored from another replica.
+   * Returns the record of a key. If its checksum is wrong, the record is read again, because it may be intact on the
+   * disk. Throws an {@link EngineError} if the checksum is wrong every time.
    */
   #recordOf(entry: number, partition: number, key: Uint8Array): Uint8Array {
     const sequence = this.#keydir.sequence[entry]!;
     const inFlight = this.#inFlight.find(sequence);
     if (inFlight) return inFlight;
-    const segment = this.#keydir.index.arena.segment[entry]!;
+    const segment = this.#keydir.index.arena.segment(entry);
     const offset = this.#keydir.offset[entry]!;
     const bytes = new Uint8Array(changeBytes(key.length, this.#keydir.recordBytes[entry]!));
     try {
       for (let tries = 0; tries < READ_TRIES; tries++) {
         const length = this.#files.read(segment, bytes, offset);
         if (length === bytes.length && this.#verify(bytes, sequence, partition, key)) {
-          return bytes.subarray(CHANGE_HEADER_BYTES + key.length);
+          return bytes.subarray(changeBytes(key.length, 0));
         }
       }
     } catch (error) {
@@ -176,7 +152,7 @@ class BitcaskEngine implements Engine, Cleanable {
     const path = this.#journal.pathOf(segment);
     this.#options.log.error("a record is damaged", { path, offset, partition });
     this.#hints.distrust(segment);
-    throw new EngineError("corrupt", `${path} is damaged at ${offset}: this is not the record of the key`);
+    throw new EngineError("corrupt", `${path} is damaged at offset ${offset}: a record is unreadable`);
   }
 
   scan(options: ScanOptions): ScanPage {
@@ -236,7 +212,7 @@ class BitcaskEngine implements Engine, Cleanable {
 
   async verify(onProgress: (fraction: number) => void = () => {}): Promise<readonly Damage[]> {
     this.#check();
-    return await verifyStore(this.#journal, this.#hints, onProgress);
+    return await this.#hints.verify(this.#journal, onProgress);
   }
 
   async compact(onProgress?: (fraction: number) => void): Promise<void> {
@@ -264,7 +240,7 @@ class BitcaskEngine implements Engine, Cleanable {
   }
 
   #check(): void {
-    if (this.#closing) throw new EngineError("closed", "the engine is closed");
+    if (this.#closing) throw new EngineError("closed", "the storage engine is closed");
   }
 
   deadBytes(): number {
@@ -285,20 +261,46 @@ class BitcaskEngine implements Engine, Cleanable {
     this.#hints.forgetBefore(segment);
   }
 
+  /** See {@link Cleanable.rewrite}. If records are damaged, copies the others, then throws an {@link EngineError}. */
   *rewrite(segment: number, sliceBytes: number): Generator<number, void, void> {
     const journal = this.#journal;
     const keydir = this.#keydir;
-    yield* copyLive(journal, keydir, segment, sliceBytes, (batch) => void this.#append(batch));
+    let batch: Change[] = [];
+    let batchBytes = 0;
+    let copiedBytes = 0;
+    let pauseAt = 2 * sliceBytes;
+    const flush = () => {
+      if (batch.length > 0) this.#append(batch);
+      batch = [];
+      batchBytes = 0;
+    };
+    for (const found of journal.read(segment)) {
+      const { changes = [] } = found.kind === "record" && decodeRecord(found) || {};
+      for (const { sequence, partition, key, record } of changes) {
+        if (record === null || !keydir.isLive(partition, key, sequence)) continue;
+        batch.push({ partition, key: key.slice(), record: record.slice() });
+        const sizeBytes = changeBytes(key.length, record.length);
+        batchBytes += sizeBytes;
+        copiedBytes += sizeBytes;
+        if (batchBytes >= BATCH_BYTES) flush();
+      }
+      if (copiedBytes < sliceBytes && found.end < pauseAt) continue;
+      flush(); // before the pause, because a write during the pause may replace these changes
+      yield copiedBytes;
+      copiedBytes = 0;
+      pauseAt = found.end + 2 * sliceBytes;
+    }
+    flush();
+    yield copiedBytes;
     const lost = keydir.keysIn(segment);
     if (lost > 0) {
       this.#hints.distrust(segment);
       const path = journal.pathOf(segment);
-      throw new EngineError("corrupt", `${path} is kept: ${lost} of its keys cannot be read`);
+      throw new EngineError("corrupt", `${path} cannot be cleaned up: ${lost} of its records are damaged`);
     }
     if (this.#id.segment !== segment) return;
     this.#id = appendStoreId(journal, this.#id.bytes);
-    // After a restart, sequence numbers continue from the last one in the log. So the log must always have a change,
-    // even if the store has no keys.
+    // The next process reads the last sequence number from the log. So the log must never be without a change.
     this.#append([NOTHING]);
   }
 }

@@ -105,7 +105,7 @@ Deno.test("bitcask: opening a store reads hint files and headers, and no records
   await world.settle(engine.close());
 });
 
-Deno.test("bitcask: opening creates missing hint files, and removes hint files without a segment", async () => {
+Deno.test("bitcask: opening a store creates missing hint files, and removes those of segments that were cleaned away", async () => {
   const world = await smallStore();
   replaceFiles(world, {
     [path(1, ".hint")]: null,
@@ -127,7 +127,7 @@ Deno.test("bitcask: opening creates missing hint files, and removes hint files w
   await world.settle(engine.close());
 });
 
-Deno.test("FAULTS 48: if a hint file has no segment, the end of the log is missing, and opening fails", async () => {
+Deno.test("FAULTS 48: if the newest hint files have no segments, the end of the log is missing, and opening fails", async () => {
   const world = await smallStore();
   const last = names(world).filter((name) => name.endsWith(".log")).sort().at(-1)!;
   const number = Number.parseInt(last);

@@ -1,11 +1,6 @@
 /**
- * Encodes and decodes hint files. A hint file has the keys of a segment without the records. `storage/FORMAT.md`
- * describes its bytes.
- *
- * A keydir can be built from the segments alone, but then every record has to be read. A hint file has the same
- * information in a tenth of the bytes (Sheehy and Smith, section "keydir"). Its checksum covers the whole file. It also
- * names its segment, and the offset at which the records of the segment end. So the engine notices if a hint file is
- * damaged, misplaced or out of date, and reads the segment instead.
+ * Encodes and decodes hint files. A hint file has the keys of a segment without the records, which is about a tenth of
+ * the bytes. `storage/FORMAT.md` describes it, and says when the engine ignores it and reads the segment instead.
  *
  * @module
  */
@@ -20,7 +15,6 @@ import { STORE_ID_BYTES } from "../log_records.ts";
 import type { Content, Placed } from "./codec.ts";
 
 export const HINT_SUFFIX = ".hint";
-/** Size of the header of a hint file. The entries follow it. */
 export const HINT_HEADER_BYTES = 52;
 
 const FORMAT_VERSION = 1;
@@ -29,18 +23,17 @@ const CRC_AT = 48;
 const CHUNK_BYTES = 256 * 1024;
 const NO_ID = new Uint8Array(STORE_ID_BYTES);
 
-/** A valid hint file. */
 export interface Hint {
   readonly number: number;
   readonly seed: number;
-  /** The offset at which the records of the segment end. Only end records may follow. */
+  /** The offset at which the last record of the segment ends. End records (see `END_RECORD`) do not count. */
   readonly end: number;
   /** The last store id in the segment. Null if the segment has none. */
   readonly storeId: Uint8Array | null;
   readonly bytes: Uint8Array;
 }
 
-/** Encodes the hint file of a segment. The records of the segment must be added one after the other. */
+/** Encodes the hint file of a segment. The records of the segment must be added in order. */
 export class HintEncoder {
   readonly #entries = new ByteWriter(CHUNK_BYTES);
   readonly #onChunk: (bytes: Uint8Array) => void;
@@ -73,7 +66,7 @@ export class HintEncoder {
     this.end = end;
   }
 
-  /** Returns the header of the hint file. Write it after all other bytes, and add no records after this call. */
+  /** Returns the header, which belongs at the beginning of the hint file. Add no records after this call. */
   finish({ number, seed }: Pick<Hint, "number" | "seed">): Uint8Array<ArrayBuffer> {
     this.#flush();
     const header = new ByteWriter(HINT_HEADER_BYTES);

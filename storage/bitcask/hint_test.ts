@@ -37,7 +37,7 @@ const entries = fc.tuple(
   return changes.map(({ gap, ...entry }): Placed => ({ ...entry, sequence: sequence += gap }));
 });
 
-Deno.test("hint: decoding returns the encoded entries and the store id", () => {
+Deno.test("hint file: decoding returns the encoded entries and the store id", () => {
   const ids = fc.option(fc.uint8Array({ minLength: 16, maxLength: 16 }).map((id) => id.with(3, 1)));
   const property = fc.property(entries, ids, (entries, id) => {
     const hint = decodeHint(encode(entries, id), "hint");
@@ -49,7 +49,7 @@ Deno.test("hint: decoding returns the encoded entries and the store id", () => {
   fc.assert(property);
 });
 
-Deno.test("hint: a file that is longer than one chunk is decoded completely", () => {
+Deno.test("hint file: a file that is longer than one chunk is decoded completely", () => {
   const many = Array.from({ length: 20_000 }, (_, i) => ({
     sequence: i + 5,
     partition: i % 64,
@@ -89,7 +89,7 @@ Deno.test("FAULTS 47: a hint file of a newer format is refused", () => {
   assertEquals(error.code, "newer");
 });
 
-Deno.test("hint: the example in FORMAT.md is decoded as documented", () => {
+Deno.test("hint file: the example in FORMAT.md is decoded as documented", () => {
   const hint = decodeHint(formatExample("hint"), "hint");
   assert(hint);
   assertEquals([hint.number, hint.seed, hint.end], [1, 0xbbc59e10, 208]);

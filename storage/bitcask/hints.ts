@@ -2,9 +2,7 @@
  * The hint files of a store. With them, the store opens without reading all its records.
  *
  * When a segment is complete and durable, the engine reads it again, and writes its hint file in the background. So the
- * hint file matches the real contents of the segment, and nothing has to be remembered while the segment is written.
- * When the store is closed, the newest segment gets a hint file, too. A crash may lose a hint file, but then it can be
- * written again.
+ * file describes what is really on the disk. The hint file of the newest segment is written when the store is closed.
  *
  * @module
  */
@@ -33,9 +31,9 @@ export class Hints {
   readonly #sizes = new Map<number, number>();
   /** Damaged segments. They get no hint file, so that the next process reads them and finds the damage. */
   readonly #damaged = new Set<number>();
-  /** Segments that had no valid hint file when the journal was opened. There may be many of them. */
+  /** Segments that had no valid hint file when the journal was opened. */
   #missing: number[] = [];
-  /** Other segments whose hint files have to be written. They come first. */
+  /** Segments whose hint files are written first, before those of the segments in `#missing`. */
   readonly #waiting: number[] = [];
   #running: Promise<void> | null = null;
 
@@ -69,7 +67,7 @@ export class Hints {
       if (journal.isComplete(segment)) this.#missing.push(segment);
       for (const found of journal.read(segment)) {
         if (found.kind === "damage") {
-          throw new EngineError("io", `${journal.pathOf(segment)} changes with each reading`);
+          throw new EngineError("io", `reads of ${journal.pathOf(segment)} return different bytes: bad disk`);
         }
         // Skip records that cannot be decoded. They were reported when the journal was opened.
         const { storeId = null, changes = [] } = decodeRecord(found) ?? {};
@@ -95,21 +93,38 @@ export class Hints {
     tryRemove(this.#options.disk, this.#path(segment));
   }
 
-  /**
-   * Write the hint files that wait, but not those in `#missing`. Also write the hint file of the segment `newest`,
-   * unless it is null. Nothing may be appended to this segment afterwards. Never rejects.
-   */
+  /** Write the hint files of the segments in `#waiting` and of the last segment, `newest`. Never rejects. */
   async close(newest: number | null): Promise<void> {
     this.#missing = [];
     await this.#running;
     if (newest !== null && this.#journal) await this.#write(this.#journal, newest);
   }
 
+  /** See `Engine.verify`. Also replaces wrong hint files, and removes the hint files of damaged segments. */
+  async verify(journal: Journal, onProgress: (fraction: number) => void): Promise<Damage[]> {
+    const damage: Damage[] = [];
+    /** Encodes the correct hint file for the segment that is being read. Null if this segment is damaged. */
+    let encoder: HintEncoder | null = new HintEncoder(() => {});
+    await journal.inspect(onProgress, ({ number }, found) => {
+      const content = found.kind === "record" ? decodeRecord(found) : null;
+      if (content !== null) return encoder?.add(content, found.end);
+      encoder = null;
+      this.distrust(number);
+      const detail = found.kind === "record" ? "the record cannot be decoded" : found.detail;
+      damage.push({ kind: "corrupt", path: journal.pathOf(number), offset: found.offset, detail });
+    }, (segment) => {
+      const wrongHint = encoder && journal.isComplete(segment.number) && this.#check(segment, encoder);
+      if (wrongHint) damage.push(wrongHint);
+      encoder = new HintEncoder(() => {});
+    });
+    return damage;
+  }
+
   /**
-   * Compare the hint file of a segment with the one that `encoder` has made from the records of the segment. If they
-   * differ, write the file again. Returns the damage, or null if the file is correct, missing or only out of date.
+   * Write the hint file of a segment again if it differs from the result of `encoder`, which has read all records.
+   * Returns null if the old file was correct or missing, or described an earlier state of the segment.
    */
-  check({ number, seed }: SegmentIdentity, encoder: HintEncoder): Damage | null {
+  #check({ number, seed }: SegmentIdentity, encoder: HintEncoder): Damage | null {
     const hint = this.#read(number);
     if (hint === "absent") return null;
     const isRead = typeof hint !== "string";
@@ -127,7 +142,6 @@ export class Hints {
     return { files: this.#sizes.size, sizeBytes };
   }
 
-  /** Forget all segments with a lower number than `segment`, because they were removed. */
   forgetBefore(segment: number): void {
     for (const number of [...this.#sizes.keys()]) if (number < segment) this.#sizes.delete(number);
   }
@@ -173,7 +187,7 @@ export class Hints {
     }
   }
 
-  /** Write the hint file of a segment. If this fails, the next process reads the segment. */
+  /** Write the hint file of a segment. If this fails, the next process reads the whole segment instead. */
   async #write(journal: Journal, segment: number): Promise<void> {
     const { disk, log } = this.#options;
     const temporary = `${this.#path(segment)}.tmp`;

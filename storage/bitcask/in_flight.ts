@@ -1,18 +1,16 @@
 /**
- * Keeps appended records in memory until they are durable. The file may not have them yet, so they must be read from
- * memory.
+ * Keeps appended records in memory until they are durable, because the file may not have them yet.
  *
  * Records that were appended in one turn of the event loop share a promise, and form a group. When the promise
- * resolves, the whole group is forgotten. If the promise rejects, the group stays, because nobody knows what the file
- * contains. If the disk was only full, the group stays until a later group is durable: the journal writes all records
- * in order.
+ * resolves, the whole group is forgotten. If the promise rejects, the group stays in memory, because the file may lack
+ * its records. If the disk was only full, they are written later, and forgotten with the next durable group.
  *
  * @module
  */
 
 interface Group {
   readonly durable: Promise<void>;
-  /** The sequence number of the first change. The others follow without gaps. */
+  /** The sequence number of the group's first change. Those of its other changes follow without gaps. */
   readonly first: number;
   /** The records of the changes, in order; null for a removal. */
   readonly records: (Uint8Array | null)[];
@@ -24,12 +22,11 @@ export class InFlight {
   /** All changes up to this sequence number are durable. */
   #durable: number;
 
-  /** @param durable the sequence number of the last durable change */
   constructor(durable: number) {
     this.#durable = durable;
   }
 
-  /** Keep the record of the next change until the promise `durable` resolves. */
+  /** Keep this record until the promise `durable` resolves. `sequence` numbers all changes without a gap. */
   add(durable: Promise<void>, sequence: number, record: Uint8Array | null): void {
     const last = this.#groups.at(-1);
     if (last?.durable === durable) return void last.records.push(record);

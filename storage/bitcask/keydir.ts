@@ -1,20 +1,19 @@
 /**
- * The keydir has all keys of a store. It knows where on disk the latest record of each key is (Sheehy and Smith,
- * "Bitcask: A Log-Structured Hash Table for Fast Key/Value Data", 2010).
+ * The keydir has all keys of a store, and knows where on disk the latest record of each key is.
  *
- * Each key has an entry: a small integer, which the {@link Arena} gives to the key. The entry is an index into typed
- * arrays, which tell where the record of the key is. So a new record moves no bytes, and the garbage collector sees
- * only a few arrays, however many keys there are.
+ * The {@link Arena} gives each key an entry number. Typed arrays map this number to the place of the record on disk.
+ * One object per key would be simpler, but would slow down the garbage collector.
  *
  * @module
  */
 
 import { grown, GROWTH } from "../keys/arena.ts";
-import { hashKey, KeyIndex } from "../keys/key_index.ts";
+import { KeyIndex } from "../keys/key_index.ts";
+import { hashKey } from "../keys/key_table.ts";
 import { REMOVED } from "../log_records.ts";
 import { changeBytes, type Placed } from "./codec.ts";
 
-/** Counts the changes in a segment. */
+/** How much of a segment is still in use. */
 interface Use {
   writtenBytes: number;
   /** Total size of the live changes. A change is live if it has the latest record of its key. */
@@ -25,16 +24,15 @@ interface Use {
 const NO_BYTES = new Uint8Array(0);
 
 export class Keydir {
-  /** All keys. `index.arena.segment` has the segment of each record. */
+  /** All keys. `index.arena.segment` returns the segment that has the record of a key. */
   readonly index = new KeyIndex();
-  /** Maps each entry to the offset of its change in the segment. */
+  /** Maps each entry number to the offset of the key's latest change in its segment. */
   offset = new Uint32Array(1024);
   recordBytes = new Uint32Array(1024);
-  /** Maps each entry to the sequence number of its change. */
+  /** Maps each entry number to the sequence number of the key's latest change. */
   sequence = new Float64Array(1024);
   readonly #uses = new Map<number, Use>();
   liveBytes = 0;
-  /** Bytes that the live changes take on disk. */
   liveOnDiskBytes = 0;
   /** The sequence number of the last change; 0 when there is none. */
   lastSequence = 0;
@@ -60,7 +58,7 @@ export class Keydir {
     }
     if (entry < 0) entry = this.index.insert(partition, hash, key, NO_BYTES);
     if (entry >= this.offset.length) this.#grow();
-    arena.segment[entry] = segment;
+    arena.setSegment(entry, segment);
     this.offset[entry] = offset;
     this.recordBytes[entry] = recordBytes;
     this.sequence[entry] = sequence;
@@ -78,7 +76,7 @@ export class Keydir {
     return this.#uses.get(segment)?.keys ?? 0;
   }
 
-  /** The newest segment with dead changes; 0 when there is none. */
+  /** The newest segment with records that were overwritten or removed later; 0 if there is none. */
   newestDirty(): number {
     let newest = 0;
     for (const [segment, { writtenBytes, liveBytes }] of this.#uses) {
@@ -93,7 +91,7 @@ export class Keydir {
 
   /** Add the record of an entry to the totals of live records if `sign` is 1. Subtract the record if `sign` is -1. */
   #count(entry: number, sign: 1 | -1): void {
-    const use = this.#useOf(this.index.arena.segment[entry]!);
+    const use = this.#useOf(this.index.arena.segment(entry));
     const keyBytes = this.index.arena.keyBytes(entry);
     const recordBytes = this.recordBytes[entry]!;
     const onDiskBytes = changeBytes(keyBytes, recordBytes);

@@ -40,7 +40,7 @@ function like(twin: Twin, keydir: Keydir, segments: number): void {
   }
   for (const { partition, key, segment, offset, recordBytes, sequence } of all) {
     const entry = keydir.find(partition, key);
-    assertEquals([index.arena.segment[entry], keydir.offset[entry]], [segment, offset]);
+    assertEquals([index.arena.segment(entry), keydir.offset[entry]], [segment, offset]);
     assertEquals([keydir.recordBytes[entry], keydir.sequence[entry]], [recordBytes, sequence]);
     assertEquals([keydir.isLive(partition, key, sequence), keydir.isLive(partition, key, sequence - 1)], [
       true,
@@ -49,7 +49,7 @@ function like(twin: Twin, keydir: Keydir, segments: number): void {
   }
 }
 
-Deno.test("keydir: after any changes it has the same keys, places and sizes as a Map", () => {
+Deno.test("keydir: after any changes it has the same keys, record positions and record sizes as a Map", () => {
   const property = fc.property(fc.array(step, { maxLength: 120 }), (steps) => {
     const keydir = new Keydir();
     const twin: Twin = new Map();
@@ -74,7 +74,7 @@ Deno.test("keydir: after any changes it has the same keys, places and sizes as a
   fc.assert(property);
 });
 
-Deno.test("keydir: newestDirty returns the newest segment with dead changes", () => {
+Deno.test("keydir: newestDirty returns the newest segment that contains replaced records or removals", () => {
   const keydir = new Keydir();
   const put = (n: number, segment: number, recordBytes = 10) =>
     keydir.apply({ partition: 1, key: Uint8Array.of(n), offset: 0, recordBytes, sequence: n }, segment);

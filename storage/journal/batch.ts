@@ -5,8 +5,9 @@
  */
 
 import { ByteWriter } from "../../actors/runtime/byte_writer.ts";
+import { putBytes } from "../../actors/runtime/bytes.ts";
 import { crc32c } from "../../actors/runtime/crc32c.ts";
-import { encodeRecordHeader, type NewSegment, recordBytes } from "./format.ts";
+import { ALIGNMENT_BYTES, putRecordHeader, RECORD_HEADER_BYTES, recordBytes } from "./format.ts";
 
 /** Short parts of records are copied into a slab: a buffer of about this size. */
 const SLAB_BYTES = 256 * 1024;
@@ -23,7 +24,7 @@ export class RecordBuffer extends ByteWriter {
   end: number;
   readonly #seed: number;
   #pieces: Uint8Array[] = [];
-  /** The bytes of the slab from this index on are not in `#pieces` yet. */
+  /** Bytes of the slab before this index are already in `#pieces`, the list of arrays to write. */
   #from = 0;
 
   /** @param seed the seed of the segment @param start the offset of the first record @param slab memory to reuse */
@@ -34,25 +35,35 @@ export class RecordBuffer extends ByteWriter {
     this.target = slab;
   }
 
-  /** Add a record. When it is written, everything before the offset `durable` of the segment is durable. */
+  /** Add a record. `durable` is the offset up to which the segment is already durable. */
   append(type: number, parts: readonly Uint8Array[], durable: number): void {
     let payloadBytes = 0;
+    let copiedBytes = RECORD_HEADER_BYTES + ALIGNMENT_BYTES;
+    for (const { length } of parts) {
+      payloadBytes += length;
+      if (length < BY_REFERENCE_BYTES) copiedBytes += length;
+    }
+    if (this.next + copiedBytes > this.target.length) this.grow(copiedBytes);
+    const bytes = this.target;
+    const headerAt = this.next;
+    // The bytes of the payload from this index of `bytes` on are still missing in the checksum `payloadCrc`.
+    let from = headerAt + RECORD_HEADER_BYTES;
+    let at = from;
     let payloadCrc = 0;
     for (const part of parts) {
-      payloadBytes += part.length;
-      payloadCrc = crc32c(part, payloadCrc);
-    }
-    const header = encodeRecordHeader(this.#seed, this.end, { type, payloadBytes, payloadCrc, durable });
-    this.bytes(header);
-    for (const part of parts) {
-      if (part.length < BY_REFERENCE_BYTES) this.bytes(part);
+      if (part.length < BY_REFERENCE_BYTES) at = putBytes(bytes, at, part);
       else {
+        payloadCrc = crc32c(part, crc32c(bytes, payloadCrc, from, at));
+        this.next = from = at;
         this.#seal();
         this.#pieces.push(part);
       }
     }
+    payloadCrc = crc32c(bytes, payloadCrc, from, at);
+    putRecordHeader(this.#seed, this.end, bytes, headerAt, { type, payloadBytes, payloadCrc, durable });
     const sizeBytes = recordBytes(payloadBytes);
-    for (let padding = sizeBytes - payloadBytes - header.length; padding > 0; padding--) this.u8(0);
+    for (let n = RECORD_HEADER_BYTES + payloadBytes; n < sizeBytes; n++) bytes[at++] = 0;
+    this.next = at;
     this.end += sizeBytes;
   }
 
@@ -61,17 +72,17 @@ export class RecordBuffer extends ByteWriter {
     return this.#pieces;
   }
 
-  /** Forget the pieces after they have been written. Returns memory that the next buffer can reuse. */
-  release(): Uint8Array<ArrayBuffer> {
+  /** Call this after writing the records to the file. Returns memory for the next buffer, unless it is too large. */
+  release(): Uint8Array<ArrayBuffer> | undefined {
     this.#pieces = [];
-    return this.target;
+    return this.target.length > SLAB_BYTES ? undefined : this.target;
   }
 
   /** Enlarge the slab, or begin a new one if it would become too large. */
   protected override grow(sizeBytes: number): void {
     if (this.next + sizeBytes <= SLAB_BYTES) return super.grow(sizeBytes);
     this.#seal();
-    this.target = new Uint8Array(SLAB_BYTES);
+    this.target = new Uint8Array(Math.max(SLAB_BYTES, sizeBytes));
     this.next = this.#from = 0;
   }
 
@@ -79,18 +90,4 @@ export class RecordBuffer extends ByteWriter {
     if (this.next > this.#from) this.#pieces.push(this.target.subarray(this.#from, this.next));
     this.#from = this.next;
   }
-}
-
-/** Records of one segment that are written together and become durable together. */
-export interface Batch {
-  /** The segment that the records are written to. Its file may not exist yet. */
-  readonly segment: NewSegment;
-  readonly buffer: RecordBuffer;
-  /** When the batch is written, everything before this offset of the segment is already durable. */
-  readonly durable: number;
-  /** The promise resolves when the records count as durable. It rejects if they could not be written or synced. */
-  readonly settled: PromiseWithResolvers<void>;
-  records: number;
-  /** Whether the batch must be synced even if the sync policy does not require it. */
-  mustSync: boolean;
 }

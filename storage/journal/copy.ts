@@ -1,13 +1,11 @@
 /**
  * Copies the records of one segment, or a whole journal that is in use.
  *
- * A simple way to copy a journal is to copy one file after the other. But meanwhile the journal may remove its oldest
- * segment and begin a new one, and both would be missing in the copy. So this module gives all complete segments a
- * second name (a hard link) within one turn of the event loop. The newest segment cannot be linked, because it is still
- * being written. So its records are copied in slices, up to the size that the segment had in that turn.
+ * During a copy, the journal may remove its oldest segment and begin a new one. If the files were copied one after the
+ * other, the copy could lack both segments. So all complete segments get a second name (a hard link) within one turn of
+ * the event loop. The newest segment is still being written. So the records that it has at that moment are copied.
  *
- * An unfinished copy would look like a shorter journal. So a file marks the directory as unfinished. This file is
- * created first and removed last.
+ * An unfinished copy would look like a shorter journal. So a file marks the directory until the copy is complete.
  *
  * @module
  */
@@ -21,7 +19,7 @@ import type { JournalOptions, LossRecord, SegmentIdentity } from "./options.ts";
 import { createSegment, digestOf, readHeader, type Scan, scanSegment, segmentPath } from "./segments.ts";
 
 const MARK = "unfinished";
-/** Copied records are gathered in memory, and written to the file when they have this size. */
+/** Copied records are gathered in memory up to this size. */
 const FLUSH_BYTES = 192 * 1024;
 
 /** Call `fill` to copy files into the new `directory`. If it fails, the directory is removed. */
@@ -43,10 +41,7 @@ export async function makeCopy(disk: Disk, directory: string, fill: () => Promis
       for (const name of disk.list(directory)) if (name !== MARK) removeAll(disk, `${directory}/${name}`);
       disk.remove(mark);
       disk.remove(directory);
-    } catch {
-      // If some files could not be removed, the directory is still marked as an unfinished copy. So nobody can open it
-      // as a journal.
-    }
+    } catch { /* the directory is still marked as an unfinished copy, so nobody can open it */ }
     throw error;
   }
 }
@@ -84,7 +79,7 @@ export async function copySegments(
   const previousBytes = readHeader(file)?.previousBytes ?? null;
   const segment = newSegment(newest.number, random.bytes(8), previousBytes);
   const fill = async (to: DiskFile) => {
-    let done = 0; // the copy is read again to verify it, and then the offsets begin at 0 once more
+    let done = 0; // must not decrease when the copy is verified, although the offsets begin at 0 again
     const onSlice = (offset: number) => {
       onProgress(done = Math.max(done, Math.min(1, offset / newest.sizeBytes)));
       return pause(clock);
@@ -103,10 +98,10 @@ interface OpenSegment {
 }
 
 /**
- * Copy the intact records of `from` to the new segment `to`. Append `last` unless it is null, and an end record. Then
- * read the copy to check it. `from.digest` is the checksum over the records if `from` was read before.
+ * Copy the intact records of `from` to the new segment `to`. Append the record `last` unless it is null, and an end
+ * record. Then read the copy to check it. If `from` was read before, `from.digest` is the checksum over its records.
  *
- * @throws {DiskError} `io` if another reading of `from` or the copy gives other records
+ * @throws {DiskError} `io` if the records in the copy differ from those in `from`
  */
 export async function copyRecords(
   from: OpenSegment & { readonly sizeBytes: number; readonly digest?: number },
@@ -133,7 +128,7 @@ export async function copyRecords(
   const digest = last === null ? known : digestOf(known, last.type, last.payload);
   const copy = await scanSegment(to.file, to.seed, to.file.size(), () => {}, onSlice);
   if (copy.digest !== digest || copy.endedAt !== endedAt || copy.damage.length > 0) {
-    throw new DiskError("io", to.file.path, "changes with each reading: the disk is not reliable");
+    throw new DiskError("io", to.file.path, "the copy differs from the original: the disk is not reliable");
   }
   return { scan, sizeBytes: buffer.end };
 }

@@ -28,7 +28,7 @@ function append(journal: Journal, n: number): Promise<void> {
 
 const upTo = (n: number) => Array.from({ length: n }, (_, i) => i);
 
-Deno.test("copy: it contains everything that was written before the call, and the journal can be used meanwhile", async () => {
+Deno.test("copy of a journal: it contains all records written before copying began, and the journal can be used meanwhile", async () => {
   for (const count of [0, 1, 30]) {
     const world = simulatedWorld(count);
     const { journal } = await world.settle(open(world));
@@ -105,7 +105,7 @@ Deno.test("planted bug is caught: an unfinished copy is not marked as unfinished
   await assertRejects(() => crashesWhileCopying(withoutMark));
 });
 
-Deno.test("copy: an existing directory is refused, and a failed copy is removed", async () => {
+Deno.test("copy of a journal: a target directory that exists is refused, and a failed copy is removed", async () => {
   const world = simulatedWorld(1);
   const { journal } = await world.settle(open(world));
   for (const n of upTo(30)) await world.settle(append(journal, n));

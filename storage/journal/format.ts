@@ -6,18 +6,17 @@
  */
 
 import { ByteWriter } from "../../actors/runtime/byte_writer.ts";
-import { concatBytes, encodeUtf8, equalBytes, u32At } from "../../actors/runtime/bytes.ts";
+import { concatBytes, encodeUtf8, equalBytes, putU32, u32At } from "../../actors/runtime/bytes.ts";
 import { crc32c } from "../../actors/runtime/crc32c.ts";
 
 /** The version of the format that this code writes, and the highest version that it can read. */
 export const FORMAT_VERSION = 1;
 /** Size of a segment's header. It consists of two equal copies, so the header is readable if one copy is damaged. */
 export const SEGMENT_HEADER_BYTES = 64;
-/** Size of a record's header. The payload follows it. */
 export const RECORD_HEADER_BYTES = 16;
 /** The offset of every record in its segment is a multiple of this. */
 export const ALIGNMENT_BYTES = 8;
-/** Type of an end record: everything before it is durable. The owner of the journal uses types 1 to 255. */
+/** Type of an end record: everything before it in the segment is durable. Other records have types from 1 to 255. */
 export const END_RECORD = 0;
 
 const HEADER_COPY_BYTES = 32;
@@ -57,10 +56,7 @@ export function newSegment(number: number, id: Uint8Array, previousBytes: number
 
 /** Decode a segment's header from the first of its two copies that is intact. Returns null if both are damaged. */
 export function decodeSegmentHeader(bytes: Uint8Array): SegmentHeader | null {
-  const copies = [
-    bytes.subarray(0, HEADER_COPY_BYTES),
-    bytes.subarray(HEADER_COPY_BYTES, SEGMENT_HEADER_BYTES),
-  ];
+  const copies = [0, HEADER_COPY_BYTES].map((at) => bytes.subarray(at, at + HEADER_COPY_BYTES));
   for (const copy of copies) {
     if (copy.length < HEADER_COPY_BYTES || !equalBytes(copy.subarray(0, 8), MAGIC)) continue;
     const seed = u32At(copy, 28);
@@ -84,23 +80,23 @@ export interface RecordHeader {
   readonly durable: number;
 }
 
-/** The memory in which record headers are encoded and decoded. The header's checksum covers the part `COVERED`. */
-const HEADER = new Uint8Array(RECORD_HEADER_BYTES);
-const HEADER_VIEW = new DataView(HEADER.buffer);
-const COVERED = HEADER.subarray(4);
-
 /** Returns the start value of a checksum. It depends on the offset, so that misplaced bytes fail their checksum. */
 export function seedAt(seed: number, offset: number): number {
   return (seed + offset) >>> 0;
 }
 
-/** Returns the header of the record at `offset`. Copy it at once: the next call overwrites it. */
-export function encodeRecordHeader(seed: number, offset: number, header: RecordHeader): Uint8Array {
-  HEADER_VIEW.setUint32(4, header.payloadCrc);
-  HEADER_VIEW.setUint32(8, header.payloadBytes);
-  HEADER_VIEW.setUint32(12, (header.type << 24) | (header.durable / ALIGNMENT_BYTES));
-  HEADER_VIEW.setUint32(0, crc32c(COVERED, seedAt(seed, offset)));
-  return HEADER;
+/** Encode a record header at `bytes[at]`. The record will be at `offset` in its segment. */
+export function putRecordHeader(
+  seed: number,
+  offset: number,
+  bytes: Uint8Array,
+  at: number,
+  { type, payloadBytes, payloadCrc, durable }: RecordHeader,
+): void {
+  putU32(bytes, at + 4, payloadCrc);
+  putU32(bytes, at + 8, payloadBytes);
+  putU32(bytes, at + 12, type << 24 | durable / ALIGNMENT_BYTES);
+  putU32(bytes, at, crc32c(bytes, seedAt(seed, offset), at + 4, at + RECORD_HEADER_BYTES));
 }
 
 /** Decode the record header at `bytes[at]`, which is at `offset` in its segment. Null if its checksum is wrong. */
@@ -110,13 +106,13 @@ export function decodeRecordHeader(
   bytes: Uint8Array,
   at: number,
 ): RecordHeader | null {
-  for (let i = 0; i < RECORD_HEADER_BYTES; i++) HEADER[i] = bytes[at + i]!;
-  if (crc32c(COVERED, seedAt(seed, offset)) !== HEADER_VIEW.getUint32(0)) return null;
+  if (at + RECORD_HEADER_BYTES > bytes.length) return null;
+  if (crc32c(bytes, seedAt(seed, offset), at + 4, at + RECORD_HEADER_BYTES) !== u32At(bytes, at)) return null;
   return {
-    type: HEADER[12]!,
-    payloadBytes: HEADER_VIEW.getUint32(8),
-    payloadCrc: HEADER_VIEW.getUint32(4),
-    durable: (HEADER_VIEW.getUint32(12) & 0xffffff) * ALIGNMENT_BYTES,
+    type: bytes[at + 12]!,
+    payloadBytes: u32At(bytes, at + 8),
+    payloadCrc: u32At(bytes, at + 4),
+    durable: (u32At(bytes, at + 12) & 0xffffff) * ALIGNMENT_BYTES,
   };
 }
 

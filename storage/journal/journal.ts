@@ -1,16 +1,14 @@
 /**
- * A journal is an append-only log. It tells its owner when a record is durable, and returns all durable records after a
- * restart.
+ * A journal is an append-only log. It tells its owner, which is the code that opened it, when a record is durable.
+ * After a restart, it returns all durable records.
  *
- * The engines use journals as their write-ahead logs, and each node has a journal for facts about itself. A directory
- * holds one journal. The journal consists of numbered segments, and only the newest segment is written. A record is
- * appended as a whole or not at all. So if several changes must be applied together, they go into one record.
+ * A directory holds one journal. The journal consists of numbered segments, and only the newest segment is written. A
+ * record is appended as a whole or not at all. So if several changes must be applied together, they go into one record.
  *
- * The owner of a journal is the code that opened it. The owner decides when old segments can be removed. It appends
- * those records of the oldest segment that are still needed to the end of the journal again, and then removes the
- * segment ({@link Journal.removeBefore}). So a journal needs no manifest, and the last record of a key is always the
- * valid one (Rosenblum and Ousterhout, "The Design and Implementation of a Log-Structured File System", 1992, section
- * 3).
+ * The owner decides when old segments can be removed. It first copies the records that are still needed from the oldest
+ * segment to the end of the journal, and then removes this segment ({@link Journal.removeBefore}). So the last record
+ * of a key is always the valid one (compare Rosenblum and Ousterhout, "The Design and Implementation of a
+ * Log-Structured File System", 1992, section 3).
  *
  * `storage/FORMAT.md` describes the bytes. `writer.ts` explains group commit and failures of the disk, and `open.ts`
  * explains repairs.
@@ -36,7 +34,7 @@ const SLICE_BYTES = 1 << 20;
  * record, the oldest first. The last records that `replay` gets may never have been acknowledged. Only one process at a
  * time can have a journal open.
  *
- * @throws {EngineError} `locked`, `newer`, `corrupt` (a segment is missing, or a copy is unfinished), `full`, `io`
+ * @throws {EngineError} `locked`, `newer`, `corrupt` (a missing segment, or an unfinished copy), `full`, `io`
  */
 export async function openJournal(options: JournalOptions, replay: Replay): Promise<Journal> {
   const { disk, log, directory } = options;
@@ -61,7 +59,6 @@ export async function openJournal(options: JournalOptions, replay: Replay): Prom
 const lockOf = (directory: string) => `${directory}/lock`;
 
 export class Journal extends Writer {
-  /** Damage that was cut out or skipped when the journal was opened. */
   readonly damageAtOpen: readonly Damage[];
   /** The numbers of the segments that were not read when the journal was opened; see `JournalOptions.knownEnd`. */
   readonly unread: ReadonlySet<number>;
@@ -81,17 +78,13 @@ export class Journal extends Writer {
     this.#lock = lock;
     this.damageAtOpen = recovered.damage;
     this.unread = recovered.unread;
-    for (const segment of recovered.complete) this.#addComplete(segment);
+    for (const segment of recovered.complete) this.onSegmentComplete(segment);
   }
 
   protected override onSegmentComplete(segment: SegmentIdentity): void {
-    this.#addComplete(segment);
-    this.onComplete(segment.number);
-  }
-
-  #addComplete(segment: SegmentIdentity): void {
     this.#complete.set(segment.number, segment);
     this.#completeBytes += segment.sizeBytes;
+    this.onComplete(segment.number);
   }
 
   pathOf(segment: number): string {
@@ -170,11 +163,7 @@ export class Journal extends Writer {
     this.#isRemovalOpen = false;
   }
 
-  /**
-   * Copy everything that was written, even if it is not durable yet. See `Engine.copyTo`.
-   *
-   * @throws {EngineError} rejects with `poisoned`, `closed`, `corrupt` (the newest segment is damaged), `full` or `io`
-   */
+  /** See `Engine.copyTo`. Copies everything that was written, even if it is not durable yet. */
   async copyTo(directory: string, onProgress: (fraction: number) => void = () => {}): Promise<void> {
     const { refusal } = this;
     if (refusal !== null && !passes(refusal)) throw refusal;
@@ -189,12 +178,7 @@ export class Journal extends Writer {
     onProgress(1);
   }
 
-  /**
-   * Read the written part of a segment. Yields the records and the damaged ranges between them, in order. The caller
-   * can continue to read even if the segment was removed meanwhile.
-   *
-   * @throws {EngineError} `io` if the segment cannot be read
-   */
+  /** Yields the records and the damaged ranges of a segment, in order, even if the segment is removed meanwhile. */
   read(segment: number): Generator<FoundRecord | FoundDamage, void, void> {
     return readWritten(this.#options, segment, this.find(segment)?.sizeBytes ?? 0);
   }
@@ -211,10 +195,8 @@ export class Journal extends Writer {
   }
 
   /**
-   * Read all segments. Other work can run meanwhile. `onFound` is called with each record and each damaged range, even
-   * if the damage loses no data. `onEnd` is called at the end of each segment.
-   *
-   * @throws {EngineError} rejects with `exhausted` if no file descriptor is left for reading
+   * Read all segments in slices. `onFound` gets each record and each damaged range, even if the damage loses no data.
+   * `onEnd` is called at the end of each segment. @throws {EngineError} `exhausted` if no file descriptor is left
    */
   async inspect(
     onProgress: (fraction: number) => void,
@@ -235,7 +217,7 @@ export class Journal extends Writer {
           await pause(this.#options.clock);
         }
       } catch (error) {
-        if (passes(error)) throw error; // the file itself may be intact
+        if (passes(error)) throw error; // no file descriptor was left, so the file may be intact
         const damage = { kind: "damage", offset: 0, end: sizeBytes, detail: String(error) } as const;
         // Reading also fails if the owner has removed the segment meanwhile. This is no damage.
         if (this.find(number)) onFound(segment, { ...damage, wasWritten: true });

@@ -359,7 +359,7 @@ Deno.test("FAULTS 40: a damaged segment is kept under another name and reported 
   assertEquals(again.payloads, [0, 1, 3, 4].map(payloadOf));
 });
 
-Deno.test("FAULTS 40: the log reports each damaged place of a journal", async () => {
+Deno.test("FAULTS 40: an error is logged for each damaged place of a journal", async () => {
   const world = await written(6);
   for (const n of [1, 4]) world.disk.flipBit(FIRST, offsets(world)[n]!.offset + 18);
   const { log, ...place } = world.place();
@@ -479,7 +479,7 @@ Deno.test("FAULTS 43: a crash while a segment is created loses no acknowledged r
 Deno.test("FAULTS 46: a second process cannot open the journal", async () => {
   const world = simulatedWorld(1);
   const { journal } = await open(world);
-  const error = await assertRejects(() => open(world), EngineError, "another process holds it");
+  const error = await assertRejects(() => open(world), EngineError, "another process has locked this file");
   assertEquals(error.code, "locked");
   await world.settle(journal.close());
   assertEquals((await reopened(world)).damage, []);
@@ -499,12 +499,12 @@ Deno.test("FAULTS 47: a journal of a newer format is refused, and no file is cha
   replaceFile(world, "data/store/0000000009.log.tmp", Uint8Array.of(1));
   world.disk.flipBit(FIRST, 100); // damage that opening would repair
   const before = world.disk.checksum();
-  const error = await assertRejects(() => open(world), EngineError, "it was written by a newer one");
+  const error = await assertRejects(() => open(world), EngineError, "it was written by a newer release");
   assertEquals(error.code, "newer");
   assertEquals(world.disk.checksum(), before);
 });
 
-Deno.test("FAULTS 48: if a segment is missing, opening fails until an empty file takes its place", async () => {
+Deno.test("FAULTS 48: if a segment is missing, the journal opens only after an operator has put an empty file in its place", async () => {
   const world = await written(20, 1, 512);
   const files = new Map(world.disk.snapshot());
   files.delete("data/store/0000000002.log");
@@ -634,7 +634,7 @@ Deno.test("journal: opening fails if two reads of the same file return different
     // Reads 1 and 2 are the header and the first pass. Read 3 is the pass that copies the records.
     if (operation === "read" && ++reads === 3) world.disk.flipBit(FIRST, SEGMENT_HEADER_BYTES + 20);
   };
-  await assertRejects(() => open(world), EngineError, "changes with each reading");
+  await assertRejects(() => open(world), EngineError, "the copy differs from the original");
   world.disk.flipBit(FIRST, SEGMENT_HEADER_BYTES + 20);
   assertEquals((await reopened(world)).payloads.length, 10);
 });
@@ -659,7 +659,7 @@ Deno.test("journal: opening fails if the disk loses a part of a segment that is 
     return file;
   };
   const opening = openJournal({ ...world.place(), disk, sync: "always" }, () => true);
-  await assertRejects(() => world.settle(opening), EngineError, "changes with each reading");
+  await assertRejects(() => world.settle(opening), EngineError, "the copy differs from the original");
   world.kill();
   assertEquals((await reopened(world)).payloads.length, 2);
 });

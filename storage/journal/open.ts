@@ -1,17 +1,16 @@
 /**
  * Opens a journal: replays its records, and repairs the damage that a crash or the disk has done.
  *
- * The newest segment may have data that is only in the page cache, not on the disk. If the last process failed to sync
- * this data, a later sync may succeed without writing it. So the newest segment is copied to a new file before the
- * journal can be used. This is not necessary if the segment ends with an end record. The copy is read back and synced,
- * and then replaces the segment. Older segments need no copy, because each of them was synced before the next segment
- * was created. A damaged segment is copied in the same way, and the original is kept under another name.
+ * The newest segment may have data that is only in the page cache. If the last process failed to sync this data, a
+ * later sync may succeed without writing it. So the newest segment is copied to a new file, which is read back and
+ * synced, unless an end record at its end proves that all data is durable. Older segments need no copy, because each
+ * was synced before the next one was created. A damaged segment is copied in the same way, and the original is kept
+ * under another name.
  *
  * A repaired segment no longer shows that data is missing, and a crash may stop the process before it has reported the
  * loss. So the newest segment is repaired first, and a record of the loss is written to it.
  *
- * All segments are read before any of them is changed. So if the owner refuses the journal, the files stay as they
- * were.
+ * All segments are read before any is changed. So if the caller refuses the journal, the files stay as they were.
  *
  * @module
  */
@@ -22,27 +21,16 @@ import { checkFormat, keepDamaged, wasDamaged } from "../files.ts";
 import { copyRecords } from "./copy.ts";
 import { FORMAT_VERSION, newSegment, SEGMENT_HEADER_BYTES, type SegmentHeader } from "./format.ts";
 import type { JournalOptions, LossRecord, Replay, SegmentIdentity } from "./options.ts";
-import {
-  createSegment,
-  endsAt,
-  listSegments,
-  readHeader,
-  type Scan,
-  scanSegment,
-  segmentPath,
-} from "./segments.ts";
+import { createSegment, endsAt, listSegments, readHeader, scanSegment, segmentPath } from "./segments.ts";
 import type { Continuation } from "./writer.ts";
 
 export interface Recovered {
   readonly complete: readonly SegmentIdentity[];
-  /** The numbers of the segments that were not read, because of `JournalOptions.knownEnd`. */
   readonly unread: ReadonlySet<number>;
-  /** The damage that was found in the segments. It was cut out or skipped. */
   readonly damage: readonly Damage[];
   readonly continuation: Continuation;
 }
 
-/** Replay the records of all segments, and repair the segments. */
 export async function recover(options: JournalOptions, replay: Replay): Promise<Recovered> {
   const { disk, directory } = options;
   const { numbers, taken, rubbish } = listSegments(disk, directory, options.companion);
@@ -53,14 +41,12 @@ export async function recover(options: JournalOptions, replay: Replay): Promise<
   for (const file of files) segments.push(await inspect(options, file, file === files.at(-1), counted));
   const newest = segments.at(-1);
   if (newest?.isUnread && segments.some(({ damage }) => damage.some(isCorrupt))) {
-    // Data was lost, so the newest segment is copied, together with a record of the loss. The copy is checked with a
-    // checksum over all records, so read them now.
+    // Data was lost. To record this, the newest segment will be copied. To check the copy, read the whole original now.
     const readingAll = { ...options, knownEnd: () => null };
     segments[segments.length - 1] = await inspect(readingAll, newest.file, true, counted);
   }
   const unread = new Set(segments.filter(({ isUnread }) => isUnread).map(({ file }) => file.number));
-  // If a journal has had several segments, some of its records were durable, and a power cut cannot remove them. So if
-  // no record is left, durable data was lost.
+  // Once a journal has had several segments, some records were durable. So if no record is left, durable data was lost.
   const isEmptied = records === 0 && unread.size === 0 && (numbers.at(-1) ?? 1) > 1;
   const damage = segments.flatMap((segment) => segment.damage)
     .map((one): Damage => isEmptied ? { ...one, kind: "corrupt" } : one);
@@ -100,17 +86,12 @@ interface SegmentFile {
   readonly sizeBytes: number;
   /** Null if the header is damaged or belongs to another segment. The records of the file are then ignored. */
   readonly header: SegmentHeader | null;
-  /** The reason why the header cannot be used, as a text for people. */
   readonly problem: string;
   /** The size that this file should have, according to the header of the next segment. Null if it is unknown. */
   expectedBytes: number | null;
 }
 
-/**
- * Check the numbers and the headers of all segments. This changes nothing.
- *
- * @throws {EngineError} `corrupt` if a segment is missing, `newer` if a later release wrote a segment
- */
+/** Check the numbers and headers of all segments. @throws {EngineError} if one is missing, or of a newer release */
 function checkFiles(disk: Disk, directory: string, numbers: readonly number[]): SegmentFile[] {
   const files: SegmentFile[] = [];
   for (const number of numbers) {
@@ -135,8 +116,9 @@ function checkFiles(disk: Disk, directory: string, numbers: readonly number[]): 
 
 interface Inspected {
   readonly file: SegmentFile;
-  readonly endedAt: Scan["endedAt"];
-  readonly digest: Scan["digest"];
+  /** If the segment ends with end records, the offset of the first of them. Otherwise null. */
+  readonly endedAt: number | null;
+  readonly digest: number;
   /** Whether the segment was not read, because of `JournalOptions.knownEnd`. */
   readonly isUnread: boolean;
   readonly damage: readonly Damage[];
@@ -172,8 +154,7 @@ async function inspect(
     undecodable.push({ kind: "corrupt", path, offset, detail: "the record cannot be decoded" });
   };
   const { damage: found, endedAt, digest } = await scanSegment(file, seed, sizeBytes, onRecord);
-  // No data is lost, but report this damage now: the newest segment will be copied, and the copy will have an intact
-  // header.
+  // No data is lost, but report this now: the newest segment will be copied, and the copy will have an intact header.
   if (isNewest && !header.isIntact) report("rebuilt", 0, "one of two copies of the header is damaged");
   for (const { offset, detail, isTorn } of found) {
     report(isNewest && isTorn ? "torn-tail" : "corrupt", offset, detail);
@@ -201,9 +182,8 @@ async function continueWith(
   if (header === null || endedAt === null || mustMend || loss !== null) {
     return await mend(options, newest, loss);
   }
-  // Cut off the end records before new records are appended. They may not be durable: if a sync of them has failed, a
-  // later sync does not write them either. The last process may also have cut off a part of the file. The sync below
-  // makes this durable, too.
+  // Remove each `END_RECORD` from the end of the file. If the last process failed to sync these records, a later sync
+  // would not write them either. The sync below also makes an earlier `truncate` durable.
   const file = disk.open(path, { write: true });
   try {
     file.truncate(endedAt);

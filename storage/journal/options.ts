@@ -1,5 +1,5 @@
 /**
- * The types for opening a journal: the options that its owner passes, and the records that its owner gets back.
+ * The options for opening a journal, and the records that its owner gets back.
  *
  * @module
  */
@@ -9,31 +9,27 @@ import type { SyncPolicy } from "../engine.ts";
 
 export interface JournalOptions extends Pick<Environment, "disk" | "clock" | "random" | "log"> {
   readonly directory: string;
-  /** When an appended record counts as durable. */
   readonly sync: SyncPolicy;
   /** A record that would make its segment larger than this begins a new segment. Default `LIMITS.segmentBytes`. */
   readonly segmentBytes?: number;
   /** Called after all records were replayed, before any segment is changed. If it throws, the journal is not opened. */
   readonly onReplayed?: () => void;
   /**
-   * The suffix of companion files, such as `.hint`. The owner of the journal may keep one companion file beside each
-   * segment, if it can create this file again. The journal removes and copies companion files together with their
-   * segments. Only the companion file of the newest segment is not copied.
+   * The suffix of companion files, such as `.hint`. The owner of the journal may write one such file for each segment,
+   * and must be able to write it again if it is missing. The journal removes and copies each companion file together
+   * with its segment.
    */
   readonly companion?: string;
   /**
-   * Lets the journal skip records that the owner already knows. It is called for each segment before any file is
-   * changed. It returns the offset at which the known records end, or null if the owner does not know them.
-   *
-   * The journal skips the records only if nothing but end records follows at this offset. It does not find damage in
-   * skipped records.
+   * Lets the journal skip segments whose records the owner already knows, for example from a hint file. Called for each
+   * segment. Returns the offset at which the known records end, or null if the segment must be read. The segment is
+   * also read if anything but end records follows at this offset.
    */
   readonly knownEnd?: (segment: SegmentIdentity) => number | null;
   /**
    * Called if durable data was lost, after all readable records were replayed. Returns a record that tells later
-   * processes of the loss. The journal writes this record in the same step that removes the damage, so that a crash
-   * cannot hide the loss, and replays it at once. If this function throws, the journal is not opened, and none of its
-   * records are changed.
+   * processes of the loss. The journal writes it in the same step that removes the damage, and replays it at once. If
+   * this function throws, the journal is not opened, and none of its records are changed.
    */
   readonly lossRecord?: () => LossRecord;
 }
@@ -51,13 +47,9 @@ export interface LossRecord {
   readonly payload: Uint8Array;
 }
 
-/** A record that is replayed when the journal is opened. */
 export interface JournalRecord extends LossRecord {
   readonly segment: number;
 }
 
-/**
- * Called with each record when a journal is opened. The payload is valid only during the call. Returns false if the
- * record cannot be decoded. The journal then reports the record as damaged.
- */
+/** Called for each record when a journal opens. Returns false if the record is invalid. Copy the payload to keep it. */
 export type Replay = (record: JournalRecord) => boolean;

@@ -1,22 +1,19 @@
 /**
  * Reads a segment, even if it is damaged.
  *
- * If the reader stopped at the first damaged record, one flipped bit would lose all records after it. If the reader
- * trusted the length in a damaged record, it might not find the next record. So a record has two checksums: one for its
- * header and one for its payload. The checksum of the header depends on the file and on the offset. So if it verifies,
- * the header was written at this place, and the length in it can be trusted. A damaged payload then costs only one
- * record. If the header itself is damaged, the reader tries each following multiple of 8 until a header verifies. Bytes
- * that a client has stored cannot pass for a header, because the checksum starts from random bytes of the file that the
- * client has never seen.
+ * A record has two checksums: one for its header and one for its payload. The checksum of the header depends on the
+ * file and on the offset. So if it verifies, the header was written at this place, and the length in it can be trusted.
+ * A damaged payload then costs only one record. If the header itself is damaged, the reader tries each following
+ * multiple of 8 until a header verifies. Bytes that a client has stored cannot pass for a header, because the checksum
+ * starts from random bytes of the file that the client has never seen.
  *
  * A power cut damages records, too, but only records that were never acknowledged. The section "Lost data or a crash"
  * of `storage/FORMAT.md` has the rules that distinguish such damage from lost data (compare Alagappan et al.,
- * "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018, section 3.3). This module finds out which damaged
- * bytes were certainly written completely. A crash does not explain the damage to these bytes.
+ * "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018, section 3.3). For these rules, this module finds
+ * out which damaged bytes were certainly written completely.
  *
  * Bytes that do not verify are read again before they count as damaged. They may be intact on the disk, and have
- * changed only on the way, in a cable, a controller or the memory. Records that are intact on the disk must not be cut
- * out.
+ * changed only on the way, in a cable, a controller or the memory.
  *
  * @module
  */
@@ -37,9 +34,9 @@ export interface FoundRecord {
   /** The offset at which the next record begins. */
   readonly end: number;
   readonly type: number;
-  /** See `RecordHeader.durable`. */
+  /** When the record was written, everything before this offset of the segment was durable. */
   readonly durable: number;
-  /** It is valid until the next record is read. */
+  /** Valid until the next record is read. */
   readonly payload: Uint8Array;
   /** Whether the padding after the payload has only zeros. */
   readonly isPadded: boolean;
@@ -66,19 +63,15 @@ export const READ_TRIES = 4;
 class Window {
   readonly #file: DiskFile;
   readonly #end: number;
-  #bytes: Uint8Array<ArrayBuffer>;
+  /** The loaded bytes of the file. */
+  bytes: Uint8Array<ArrayBuffer>;
   #from = 0;
   #to = 0;
 
   constructor(file: DiskFile, end: number) {
     this.#file = file;
     this.#end = end;
-    this.#bytes = new Uint8Array(Math.min(end, WINDOW_BYTES));
-  }
-
-  /** The loaded bytes of the file. */
-  get bytes(): Uint8Array {
-    return this.#bytes;
+    this.bytes = new Uint8Array(Math.min(end, WINDOW_BYTES));
   }
 
   /** Let the next {@link Window.seek} read from the disk again. */
@@ -90,21 +83,17 @@ class Window {
   seek(offset: number, length: number): number {
     if (offset + length > this.#end) return -1;
     if (offset < this.#from || offset + length > this.#to) {
-      if (length > this.#bytes.length) this.#bytes = new Uint8Array(length);
-      const wanted = Math.min(this.#bytes.length, this.#end - offset);
+      if (length > this.bytes.length) this.bytes = new Uint8Array(length);
+      const wanted = Math.min(this.bytes.length, this.#end - offset);
       this.#from = offset;
-      this.#to = offset + this.#file.read(this.#bytes.subarray(0, wanted), offset);
+      this.#to = offset + this.#file.read(this.bytes.subarray(0, wanted), offset);
       if (offset + length > this.#to) return -1;
     }
     return offset - this.#from;
   }
 }
 
-/**
- * Read a segment from its header to the offset `end`. Yields each record and each damaged range, in order.
- *
- * @throws {DiskError} if the disk fails
- */
+/** Yields each record and each damaged range before the offset `end`, in order. @throws {DiskError} */
 export function* readSegment(
   file: DiskFile,
   seed: number,
@@ -174,10 +163,9 @@ function isZero(bytes: Uint8Array, from: number, to: number): boolean {
 }
 
 /**
- * Whether these damaged bytes, which begin at `offset` in the file, were certainly written completely. Rules 2 and 3 in
- * the section "Lost data or a crash" of `storage/FORMAT.md` have the reasons.
- *
- * `flipped` searches for a single flipped bit that explains the damage. It returns the index of its byte, or -1.
+ * Whether these damaged bytes, which begin at `offset` in the file, were certainly written completely: rules 2 and 3 in
+ * the section "Lost data or a crash" of `storage/FORMAT.md`. `flipped` searches for a single flipped bit that explains
+ * the damage. It returns the index of the byte with this bit, or -1.
  */
 function isWhole(bytes: Uint8Array, offset: number, flipped: () => number): boolean {
   const endOfSector = (at: number) =>
@@ -209,8 +197,7 @@ const DIFFERENCE = Uint32Array.from({ length: 256 }, (_, byte) => {
 /** Find the bit that must be flipped to give `bytes` this CRC-32C. Returns the index of its byte, or -1. */
 function bitFlippedIn(bytes: Uint8Array, expected: number): number {
   const difference = (crc32c(bytes) ^ expected) >>> 0;
-  // `flips[bit]` shows how the checksum changes if this bit of the byte at `at` is flipped. The loop begins with the
-  // last byte. Each step then computes `flips` for the byte before.
+  // `flips[bit]` shows how the checksum changes if this bit of the byte at `at` is flipped. The loop begins at the end.
   const flips = Uint32Array.from({ length: 8 }, (_, bit) => DIFFERENCE[1 << bit]!);
   for (let at = bytes.length - 1; at >= 0; at--) {
     for (let bit = 0; bit < 8; bit++) {

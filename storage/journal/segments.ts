@@ -27,7 +27,7 @@ import { type FoundDamage, type FoundRecord, READ_TRIES, readSegment } from "./r
 const SUFFIX = ".log";
 const TEMPORARY_SUFFIX = ".tmp";
 const SLICE_BYTES = 256 * 1024;
-/** The size limit for the end records at the end of a segment. Usually there are two. */
+/** If more bytes than this follow the given offset, {@link endsAt} returns false without reading them. */
 const MOST_END_BYTES = 64 * RECORD_HEADER_BYTES;
 const NAME = /^(\d{10})(\.[a-z]+)$/;
 
@@ -37,11 +37,9 @@ export function segmentPath(directory: string, number: number, suffix = SUFFIX):
 }
 
 /**
- * List the numbers of the segments in a directory, in ascending order.
- *
- * `rubbish` has files to delete: temporary files, and companion files of removed segments. `taken` has the numbers of
- * companion files that are higher than all segments. Somebody else has removed their segments, because the journal
- * never removes its newest one.
+ * List the numbers of the segments in a directory, in ascending order. `rubbish` has files to delete: temporary files,
+ * and companion files of removed segments. `taken` has missing segments that were newer than all others, but still have
+ * companion files. Somebody must have deleted these segments, because the journal never removes its newest one.
  */
 export function listSegments(
   disk: Disk,
@@ -75,7 +73,7 @@ export function readHeader(file: DiskFile): SegmentHeader | null {
   return header;
 }
 
-/** Whether a segment has only end records from `offset` on. If `mustBeClosed` is true, it must have at least one. */
+/** Whether only records that mark the end of a segment follow `offset`. With `mustBeClosed`, there must be one. */
 export function endsAt(file: DiskFile, seed: number, offset: number, mustBeClosed: boolean): boolean {
   const length = file.size() - offset;
   if (length < 0 || length > MOST_END_BYTES || mustBeClosed && length === 0) return false;
@@ -89,9 +87,7 @@ export function endsAt(file: DiskFile, seed: number, offset: number, mustBeClose
 
 /**
  * Read a segment up to the offset `end` while the journal is in use. Yields the damaged ranges, and all records except
- * end records. With `findsHarmless`, also yields damage that loses no data.
- *
- * @throws {EngineError} if the file cannot be read
+ * end records. With `findsHarmless`, also yields damage that loses no data. @throws {EngineError}
  */
 export function* readWritten(
   { disk, directory }: Pick<JournalOptions, "disk" | "directory">,
@@ -123,7 +119,7 @@ export function* readWritten(
 }
 
 export interface Scan {
-  /** The damaged ranges. `isTorn`: a crash explains the damage, because the range may be incomplete. */
+  /** The damaged ranges. `isTorn`: the reason may be a crash that interrupted a write. */
   readonly damage: readonly (FoundDamage & { readonly isTorn: boolean })[];
   /** If the segment ends with end records, the offset of the first of them. Otherwise null. */
   readonly endedAt: number | null;
@@ -131,7 +127,7 @@ export interface Scan {
   readonly digest: number;
 }
 
-/** Read a segment up to the offset `end`. End records are not passed to `onRecord`. Reading waits for `onSlice`. */
+/** Read a segment up to the offset `end`. `onRecord` gets no end records. `onSlice` can pause the reading. */
 export async function scanSegment(
   file: DiskFile,
   seed: number,
@@ -198,8 +194,7 @@ export async function createSegment(
     await disk.syncDirectory(directory);
   } catch (error) {
     if (isExhausted(error)) throw error; // the directory was not synced yet, so the caller can try again
-    // Report every failure as `io`, even a full disk, so that the caller does not try again. After a failed sync,
-    // nobody can know whether the new file name is durable.
+    // Report even a full disk as `io`, so that nobody tries again: it is unknown whether the new name is durable.
     throw new DiskError("io", directory, String(error));
   }
   return disk.open(path, { write: true });

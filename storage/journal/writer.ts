@@ -2,21 +2,18 @@
  * Writes a journal with group commit.
  *
  * A sync of the disk takes a hundred times as long as writing a record, and it covers everything that was written
- * before it. So an append does not sync by itself. All records that are appended in one turn of the event loop form a
- * batch, and a microtask writes the batch with one call. Only one sync runs at a time. Records that are appended
- * meanwhile form the next batch (DeWitt et al., "Implementation Techniques for Main Memory Database Systems", SIGMOD
- * 1984, section 5.2, which calls this pre-committing in groups). All appends of a batch get the same promise.
+ * before it. So all records that are appended in one turn of the event loop form a batch, and a microtask writes the
+ * batch with one call. Only one sync runs at a time. Records that are appended meanwhile form the next batch (DeWitt et
+ * al., "Implementation Techniques for Main Memory Database Systems", SIGMOD 1984, section 5.2).
  *
  * The writer has to handle two kinds of failure:
  *
  * - The disk is full, or no file descriptor is left for the next segment. The writer rejects the promise of the batch,
  *   and cuts off the part of the batch that was written. It tries to write the batch again once a second, and refuses
- *   appends until this succeeds. It cannot drop the batch, because the owner of the journal has already applied the
- *   records in memory. Memory and disk would then differ for good.
+ *   appends until this succeeds. It cannot drop the batch, because its records are already applied in memory.
  * - A sync fails. The kernel may have dropped the data that it could not write, and the next sync would succeed without
  *   this data (Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020). So the writer is poisoned:
- *   it writes and acknowledges nothing more. The file may still show data that never reached the disk. So the next
- *   process copies all records that it can read to a new file (`open.ts`).
+ *   it writes and acknowledges nothing more. The next process copies all readable records (`open.ts`).
  *
  * @module
  */
@@ -25,7 +22,7 @@ import { DiskError, type DiskFile, type Timer } from "../../actors/runtime/envir
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import { EngineError, passes } from "../engine.ts";
 import { asWriteError, writeAll } from "../files.ts";
-import { type Batch, RecordBuffer } from "./batch.ts";
+import { RecordBuffer } from "./batch.ts";
 import {
   END_RECORD,
   type NewSegment,
@@ -42,6 +39,20 @@ export interface Continuation {
   /** The newest segment. All of it is durable. */
   readonly segment: SegmentIdentity;
   readonly file: DiskFile;
+}
+
+/** Records of one segment that are written together and become durable together. */
+interface Batch {
+  /** The segment that the records are written to. Its file may not exist yet. */
+  readonly segment: NewSegment;
+  readonly buffer: RecordBuffer;
+  /** When the batch is written, everything before this offset of the segment is already durable. */
+  readonly durable: number;
+  /** Resolves when the records are durable under the sync policy. Rejects if they could not be written or synced. */
+  readonly settled: PromiseWithResolvers<void>;
+  records: number;
+  /** Whether the batch must be synced even if the sync policy does not require it. */
+  mustSync: boolean;
 }
 
 const DONE = Promise.resolve();
@@ -63,18 +74,17 @@ export class Writer {
   #file: DiskFile;
   #written: NewSegment;
   #writtenEnd: number;
-  /** The file was written up to this offset when the last sync began. It is durable when the next batch is written. */
+  /** The size of the file when its last sync began. All these bytes are durable when that sync has ended. */
   #durableEnd: number;
   #unsynced = false;
 
-  #scheduled = false;
   #running = false;
-  /** Resolves when `#pump` has stopped. */
+  /** Resolves when `#pump` has ended: all batches are written, or one has failed. */
   #idle: Promise<void> = DONE;
   #closing = false;
   #probe: Timer | null = null;
   #syncTimer: Timer | null = null;
-  /** The offset after the last end record, and the timer to sync this record. */
+  /** The end of the last end record (it says that all data before it is durable), and the timer to sync this record. */
   #endedAt = -1;
   #endTimer: Timer | null = null;
 
@@ -106,7 +116,6 @@ export class Writer {
     return { number, seed, sizeBytes: this.#writtenEnd };
   }
 
-  /** See `EngineStats.writesPerSync`. */
   get recordsPerSync(): number {
     return this.#syncs === 0 ? 0 : this.#records / this.#syncs;
   }
@@ -116,28 +125,27 @@ export class Writer {
 
   /**
    * Append one record of `type` (1 to 255). Its payload consists of all `parts`, one after the other. Parts shorter
-   * than 32 KiB are copied at once. Do not change longer parts before the promise resolves. It resolves when the record
-   * counts as durable under the sync policy. Records that become durable together share one promise.
+   * than 32 KiB are copied at once. Do not change longer parts before the promise resolves. The promise resolves when
+   * the record counts as durable under the sync policy. Records that become durable together share one promise.
    *
    * @throws {EngineError} at once if nothing was appended: `poisoned`, `full`, `exhausted`, `overloaded`, `closed`. The
    * promise rejects with `poisoned` if it is unknown whether the record will exist after a restart. It rejects with
    * `full` or `exhausted` if the journal keeps the record and will write it as soon as it can.
    */
   append(type: number, parts: readonly Uint8Array[]): Promise<void> {
-    if (this.#closing) throw this.#closed();
-    return this.#append(type, parts);
-  }
-
-  #append(type: number, parts: readonly Uint8Array[]): Promise<void> {
+    if (this.#closing && type !== END_RECORD) throw this.#closed();
     if (this.refusal) throw this.refusal;
     let payloadBytes = 0;
     for (const part of parts) payloadBytes += part.length;
     const sizeBytes = recordBytes(payloadBytes);
     if (this.#queuedBytes > 0 && this.#queuedBytes + sizeBytes > LIMITS.journalBacklogBytes) {
-      throw new EngineError("overloaded", `over ${LIMITS.journalBacklogBytes} bytes wait for the disk`);
+      throw new EngineError("overloaded", `over ${LIMITS.journalBacklogBytes} bytes wait to be written`);
     }
     const isLong = this.#tailEnd + sizeBytes > this.#segmentBytes;
-    if (this.#tailEnd > SEGMENT_HEADER_BYTES && (isLong || this.#sealed)) this.#startSegment();
+    if (this.#tailEnd > SEGMENT_HEADER_BYTES && (isLong || this.#sealed)) {
+      this.#tail = newSegment(this.#tail.number + 1, this.#options.random.bytes(8), this.#tailEnd);
+      this.#tailEnd = SEGMENT_HEADER_BYTES;
+    }
     this.#sealed = false;
     const batch = this.#gathering();
     batch.buffer.append(type, parts, batch.durable);
@@ -162,7 +170,7 @@ export class Writer {
     return batch.settled.promise;
   }
 
-  /** Make all records durable, then write an end record. The file is closed even if this fails. */
+  /** Make all records durable, then write an end record, which says so. The file is closed even if this fails. */
   async close(): Promise<void> {
     this.#closing = true;
     try {
@@ -170,7 +178,7 @@ export class Writer {
       await this.#idle;
       await this.sync();
       // Append the end record after the sync. It must never be on disk without the records before it.
-      this.#append(END_RECORD, []);
+      this.append(END_RECORD, []);
       await this.sync();
     } finally {
       this.#syncTimer?.cancel();
@@ -192,17 +200,12 @@ export class Writer {
   }
 
   #closed(): EngineError {
-    return new EngineError("closed", `${this.#options.directory} is closed`);
+    return new EngineError("closed", `the journal in ${this.#options.directory} is closed`);
   }
 
   #refuse(refusal: EngineError): void {
     this.refusal = refusal;
     for (const batch of this.#queue) batch.settled.reject(refusal);
-  }
-
-  #startSegment(): void {
-    this.#tail = newSegment(this.#tail.number + 1, this.#options.random.bytes(8), this.#tailEnd);
-    this.#tailEnd = SEGMENT_HEADER_BYTES;
   }
 
   /** Returns the batch for the next record. */
@@ -221,10 +224,8 @@ export class Writer {
     batch.settled.promise.catch(ignore); // the caller may ignore the promise, even if it rejects
     this.#slab = undefined;
     this.#queue.push(batch);
-    if (!this.#scheduled && !this.#running) {
-      this.#scheduled = true;
+    if (this.#queue.length === 1 && !this.#running) {
       queueMicrotask(() => {
-        this.#scheduled = false;
         if (!this.refusal) this.#start();
       });
     }
@@ -262,7 +263,10 @@ export class Writer {
         batch.settled.reject(this.refusal!);
         break;
       }
-      this.#recovered();
+      if (passes(this.refusal)) {
+        this.refusal = null;
+        this.#options.log.info("the journal accepts writes again", { directory: this.#options.directory });
+      }
       this.#records += batch.records;
       batch.settled.resolve();
     }
@@ -270,10 +274,7 @@ export class Writer {
     this.#running = false;
   }
 
-  /**
-   * If everything written is durable, write an end record that says so. If the last batch is damaged later, the next
-   * process then knows that data was lost. Without the end record, the damage could look like the trace of a crash.
-   */
+  /** If all records are durable, write an end record. It proves that damage before it was not caused by a crash. */
   #writeEnd(): void {
     if (this.#unsynced || this.#writtenEnd === this.#endedAt) return;
     const buffer = new RecordBuffer(this.#written.seed, this.#writtenEnd, this.#slab);
@@ -350,11 +351,5 @@ export class Writer {
     this.#probe = clock.after(LIMITS.fullProbeMs, () => {
       if (passes(this.refusal)) this.#start();
     });
-  }
-
-  #recovered(): void {
-    if (!passes(this.refusal)) return;
-    this.refusal = null;
-    this.#options.log.info("the journal accepts writes again", { directory: this.#options.directory });
   }
 }

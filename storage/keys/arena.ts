@@ -1,27 +1,24 @@
 /**
- * Stores the keys of an engine, and the records that stay in memory.
+ * Stores the keys of an engine in memory, and for some engines also the records.
  *
  * A Map with one object per key would be simpler. But with a million keys, the garbage collector would have to visit
- * several million objects again and again, and requests would wait for it. Here each key has an entry number. Typed
- * arrays map this number to facts such as the length of the key. The bytes of the key and of its record are in slabs of
- * 256 KiB. So the garbage collector sees only a few thousand objects, however many keys there are.
+ * several million objects again and again, and requests would wait for it. Here each key has an entry number, and typed
+ * arrays map this number to the fields of the entry. The key and its record are stored in a slab, an array of 256 KiB.
  *
  * Bytes in a slab are never overwritten, because callers may still use views of them, for example in a reply that is
- * not sent yet. If a key gets another record, the key and the new record are written to the end of the current slab.
- * When less than half of a slab is live, its live entries are copied to the current slab, and the slab is dropped. Its
- * memory is freed when the last view of it is gone. This is a copying garbage collector that works slab by slab
- * (compare Rumble et al., "Log-structured Memory for DRAM-based Storage", FAST 2014, section 2). A record of 32 KiB or
- * more is kept outside the slabs.
+ * not sent yet. A new record is written to the end of the current slab, together with its key. When less than half of a
+ * slab is live, its live entries are copied to the current slab, and the slab is dropped (compare Rumble et al.,
+ * "Log-structured Memory for DRAM-based Storage", FAST 2014, section 2). Records of 32 KiB or more are not in slabs.
  *
  * @module
  */
 
 const SLAB_BYTES = 256 * 1024;
-/** The first slab is small, and each later one four times as large. So few keys take little memory. */
+/** Size of the first slab. Each new slab is four times as large as the one before it, up to {@link SLAB_BYTES}. */
 const FIRST_SLAB_BYTES = 4 * 1024;
 /** A full array is replaced by one that is this many times as large. Doubling the size would waste more memory. */
 export const GROWTH = 1.5;
-/** A record of at least this size is not copied to a slab: the arena refers to the record's array. */
+/** A record of at least this size is not copied to a slab: the arena keeps the caller's array instead. */
 export const LARGE_BYTES = 32 * 1024;
 
 interface Slab {
@@ -32,27 +29,29 @@ interface Slab {
   readonly entries: number[];
 }
 
-export function grown<T extends Int32Array | Uint16Array | Uint32Array | Float64Array>(larger: T, old: T): T {
+export function grown<T extends Int32Array | Uint32Array | Float64Array>(larger: T, old: T): T {
   larger.set(old);
   return larger;
 }
 
+// The fields of an entry. They are side by side, so that a look-up reads a single cache line.
+/** The index of the slab in `#slabs`, or -1 if the entry number is not in use. */
+const SLAB = 0;
+const OFFSET = 1;
+const RECORD_BYTES = 2;
+/** The partition in the upper 16 bits, and the size of the key in the lower 16 bits. */
+const KEY = 3;
+const SEGMENT = 4;
+const FIELDS = 5;
+
 export class Arena {
-  partition = new Uint16Array(1024);
-  /** A number that the owner of the arena sets: the log segment that has the key's last change. */
-  segment = new Uint32Array(1024);
-  /** Maps each entry to its slab in `#slabs`, or to -1 if the entry number is not in use. */
-  #slabOf = new Int32Array(1024).fill(-1);
-  #offset = new Int32Array(1024);
-  #keyBytes = new Uint16Array(1024);
-  #recordBytes = new Int32Array(1024);
-  /** Maps entries to their records, but only records that are too large for a slab. */
+  #fields = new Int32Array(FIELDS * 512);
+  /** Maps entry numbers to records of at least {@link LARGE_BYTES}. All other records are in slabs. */
   readonly #large = new Map<number, Uint8Array>();
 
   readonly #slabs: (Slab | null)[] = [];
   readonly #freeSlabs: number[] = [];
   #current = -1;
-  /** Size of all keys and records. */
   liveBytes = 0;
   /** The lowest entry number that was never used. Each lower number is either in use or in `#free`. */
   end = 0;
@@ -63,23 +62,26 @@ export class Arena {
   }
 
   has(entry: number): boolean {
-    return this.#slabOf[entry]! >= 0;
+    return this.#fields[FIELDS * entry + SLAB]! >= 0;
   }
 
-  /** Returns the entry number. The array of a large record may be kept, so do not change it. */
+  /** Add a key. Returns its entry number. A large record is not copied, so do not change its array afterwards. */
   add(partition: number, key: Uint8Array, record: Uint8Array): number {
-    const entry = this.#free.pop() ?? this.end++;
-    if (entry >= this.partition.length) this.#grow();
-    this.partition[entry] = partition;
-    this.#keyBytes[entry] = key.length;
-    this.#store(entry, key, record);
+    const entry = this.#free.length > 0 ? this.#free.pop()! : this.end++;
+    if (FIELDS * entry >= this.#fields.length) {
+      const entries = Math.ceil(GROWTH * entry);
+      this.#fields = grown(new Int32Array(FIELDS * entries), this.#fields);
+    }
+    this.#fields[FIELDS * entry + KEY] = partition << 16 | key.length;
+    this.#store(entry, key, 0, record);
     return entry;
   }
 
   replace(entry: number, record: Uint8Array): void {
-    const key = this.key(entry);
+    const bytes = this.bytes(entry);
+    const keyAt = this.keyAt(entry);
     this.#forget(entry);
-    this.#store(entry, key, record);
+    this.#store(entry, bytes, keyAt, record);
   }
 
   /** Remove an entry. A key that is added later may get the same entry number. */
@@ -88,37 +90,50 @@ export class Arena {
     this.#free.push(entry);
   }
 
+  partition(entry: number): number {
+    return this.#fields[FIELDS * entry + KEY]! >>> 16;
+  }
+
+  /** The number that `setSegment` has stored for an entry: usually the log segment that has the key's last change. */
+  segment(entry: number): number {
+    return this.#fields[FIELDS * entry + SEGMENT]!;
+  }
+
+  setSegment(entry: number, segment: number): void {
+    this.#fields[FIELDS * entry + SEGMENT] = segment;
+  }
+
   key(entry: number): Uint8Array {
-    const offset = this.#offset[entry]!;
-    return this.bytes(entry).subarray(offset, offset + this.#keyBytes[entry]!);
+    const offset = this.keyAt(entry);
+    return this.bytes(entry).subarray(offset, offset + this.keyBytes(entry));
   }
 
   record(entry: number): Uint8Array {
-    const sizeBytes = this.#recordBytes[entry]!;
+    const sizeBytes = this.recordBytes(entry);
     if (sizeBytes >= LARGE_BYTES) return this.#large.get(entry)!;
-    const offset = this.#offset[entry]! + this.#keyBytes[entry]!;
+    const offset = this.keyAt(entry) + this.keyBytes(entry);
     return this.bytes(entry).subarray(offset, offset + sizeBytes);
   }
 
   /** The bytes of the slab that has an entry's key. The record follows the key, unless the record is large. */
   bytes(entry: number): Uint8Array {
-    return this.#slabs[this.#slabOf[entry]!]!.bytes;
+    return this.#slabs[this.#fields[FIELDS * entry + SLAB]!]!.bytes;
   }
 
   /** The offset of an entry's key in the array that {@link Arena.bytes} returns. */
   keyAt(entry: number): number {
-    return this.#offset[entry]!;
+    return this.#fields[FIELDS * entry + OFFSET]!;
   }
 
   keyBytes(entry: number): number {
-    return this.#keyBytes[entry]!;
+    return this.#fields[FIELDS * entry + KEY]! & 0xffff;
   }
 
   /** Four bytes of an entry's key, from byte `from` on, as a number. Bytes after the end of the key are zeros. */
   keyWord(entry: number, from: number): number {
     const bytes = this.bytes(entry);
-    const at = this.#offset[entry]! + from;
-    const left = this.#keyBytes[entry]! - from;
+    const at = this.keyAt(entry) + from;
+    const left = this.keyBytes(entry) - from;
     if (left >= 4) {
       return (bytes[at]! << 24 | bytes[at + 1]! << 16 | bytes[at + 2]! << 8 | bytes[at + 3]!) >>> 0;
     }
@@ -128,30 +143,29 @@ export class Arena {
   }
 
   recordBytes(entry: number): number {
-    return this.#recordBytes[entry]!;
+    return this.#fields[FIELDS * entry + RECORD_BYTES]!;
   }
 
   sizeBytes(entry: number): number {
-    return this.#keyBytes[entry]! + this.#recordBytes[entry]!;
+    return this.keyBytes(entry) + this.recordBytes(entry);
   }
 
   hasKey(entry: number, key: Uint8Array): boolean {
     const length = key.length;
-    if (this.#keyBytes[entry] !== length) return false;
+    if (this.keyBytes(entry) !== length) return false;
     const bytes = this.bytes(entry);
-    const offset = this.#offset[entry]!;
+    const offset = this.keyAt(entry);
     for (let i = 0; i < length; i++) if (bytes[offset + i] !== key[i]) return false;
     return true;
   }
 
-  /** Compare the keys of two entries, like a comparator for `sort`. */
   compare(a: number, b: number): number {
     const aBytes = this.bytes(a);
     const bBytes = this.bytes(b);
-    const aOffset = this.#offset[a]!;
-    const bOffset = this.#offset[b]!;
-    const aLength = this.#keyBytes[a]!;
-    const bLength = this.#keyBytes[b]!;
+    const aOffset = this.keyAt(a);
+    const bOffset = this.keyAt(b);
+    const aLength = this.keyBytes(a);
+    const bLength = this.keyBytes(b);
     const shorter = aLength < bLength ? aLength : bLength;
     for (let i = 0; i < shorter; i++) {
       const difference = aBytes[aOffset + i]! - bBytes[bOffset + i]!;
@@ -161,24 +175,25 @@ export class Arena {
   }
 
   #sizeInSlab(entry: number): number {
-    const recordBytes = this.#recordBytes[entry]!;
-    return this.#keyBytes[entry]! + (recordBytes < LARGE_BYTES ? recordBytes : 0);
+    const recordBytes = this.recordBytes(entry);
+    return this.keyBytes(entry) + (recordBytes < LARGE_BYTES ? recordBytes : 0);
   }
 
-  #store(entry: number, key: Uint8Array, record: Uint8Array): void {
-    this.#recordBytes[entry] = record.length;
-    this.liveBytes += key.length + record.length;
+  /** Store the record of an entry, and its key, which begins at `from[keyAt]`. */
+  #store(entry: number, from: Uint8Array, keyAt: number, record: Uint8Array): void {
+    const keyBytes = this.keyBytes(entry);
+    this.#fields[FIELDS * entry + RECORD_BYTES] = record.length;
+    this.liveBytes += keyBytes + record.length;
     const isLarge = record.length >= LARGE_BYTES;
-    // The record may be a view of a much larger buffer. The view would keep the whole buffer in memory, so copy the
-    // record.
+    // The record may be a view that would keep a much larger buffer in memory. Then copy it.
     if (isLarge) {
       const wastes = record.buffer.byteLength > record.length + LARGE_BYTES;
       this.#large.set(entry, wastes ? record.slice() : record);
     }
-    const slab = this.#claim(entry, this.#sizeInSlab(entry));
-    const offset = this.#offset[entry]!;
-    slab.bytes.set(key, offset);
-    if (!isLarge) slab.bytes.set(record, offset + key.length);
+    const { bytes } = this.#claim(entry, keyBytes + (isLarge ? 0 : record.length));
+    const offset = this.keyAt(entry);
+    for (let i = 0; i < keyBytes; i++) bytes[offset + i] = from[keyAt + i]!;
+    if (!isLarge) bytes.set(record, offset + keyBytes);
   }
 
   /** Reserve space for an entry in the current slab, or in a new one. */
@@ -186,20 +201,17 @@ export class Arena {
     let slab = this.#slabs[this.#current];
     if (!slab || slab.usedBytes + sizeBytes > slab.bytes.length) {
       const full = this.#current;
-      const slabBytes = Math.max(
-        sizeBytes,
-        Math.min(SLAB_BYTES, slab ? 4 * slab.bytes.length : FIRST_SLAB_BYTES),
-      );
-      slab = { bytes: new Uint8Array(slabBytes), usedBytes: 0, liveBytes: 0, entries: [] };
+      const usualBytes = Math.min(SLAB_BYTES, slab ? 4 * slab.bytes.length : FIRST_SLAB_BYTES);
+      const bytes = new Uint8Array(Math.max(sizeBytes, usualBytes));
+      slab = { bytes, usedBytes: 0, liveBytes: 0, entries: [] };
       this.#current = this.#freeSlabs.pop() ?? this.#slabs.length;
       this.#slabs[this.#current] = slab;
       if (full >= 0) this.#collectIfSparse(full);
-      // Collecting the old slab may have copied entries to the new one. The new slab may even be full now, so check its
-      // space again.
+      // Moving live entries out of the old slab may have filled the new one, so check its space again.
       return this.#claim(entry, sizeBytes);
     }
-    this.#slabOf[entry] = this.#current;
-    this.#offset[entry] = slab.usedBytes;
+    this.#fields[FIELDS * entry + SLAB] = this.#current;
+    this.#fields[FIELDS * entry + OFFSET] = slab.usedBytes;
     slab.entries.push(entry);
     slab.usedBytes += sizeBytes;
     slab.liveBytes += sizeBytes;
@@ -208,10 +220,10 @@ export class Arena {
 
   #forget(entry: number): void {
     this.liveBytes -= this.sizeBytes(entry);
-    const index = this.#slabOf[entry]!;
+    const index = this.#fields[FIELDS * entry + SLAB]!;
     this.#slabs[index]!.liveBytes -= this.#sizeInSlab(entry);
-    this.#slabOf[entry] = -1;
-    this.#large.delete(entry);
+    this.#fields[FIELDS * entry + SLAB] = -1;
+    if (this.#large.size > 0) this.#large.delete(entry);
     if (index !== this.#current) this.#collectIfSparse(index);
   }
 
@@ -220,23 +232,13 @@ export class Arena {
     const slab = this.#slabs[index];
     if (!slab || slab.liveBytes * 2 >= slab.usedBytes) return;
     for (const entry of slab.entries) {
-      if (this.#slabOf[entry] !== index) continue;
-      const offset = this.#offset[entry]!;
+      if (this.#fields[FIELDS * entry + SLAB] !== index) continue;
+      const offset = this.keyAt(entry);
       const sizeBytes = this.#sizeInSlab(entry);
       const target = this.#claim(entry, sizeBytes);
-      target.bytes.set(slab.bytes.subarray(offset, offset + sizeBytes), this.#offset[entry]!);
+      target.bytes.set(slab.bytes.subarray(offset, offset + sizeBytes), this.keyAt(entry));
     }
     this.#slabs[index] = null;
     this.#freeSlabs.push(index);
-  }
-
-  #grow(): void {
-    const entries = Math.ceil(this.partition.length * GROWTH);
-    this.partition = grown(new Uint16Array(entries), this.partition);
-    this.segment = grown(new Uint32Array(entries), this.segment);
-    this.#slabOf = grown(new Int32Array(entries).fill(-1), this.#slabOf);
-    this.#offset = grown(new Int32Array(entries), this.#offset);
-    this.#keyBytes = grown(new Uint16Array(entries), this.#keyBytes);
-    this.#recordBytes = grown(new Int32Array(entries), this.#recordBytes);
   }
 }

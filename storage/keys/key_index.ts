@@ -6,21 +6,12 @@
 
 import type { Change, Entry, ScanOptions, ScanPage } from "../engine.ts";
 import { Arena } from "./arena.ts";
-import { KeyOrder } from "./key_order.ts";
+import { KeyOrder, type Stretch } from "./key_order.ts";
 import { hashKey, KeyTable } from "./key_table.ts";
-
-export { hashKey } from "./key_table.ts";
 
 interface Partition {
   readonly table: KeyTable;
   readonly order: KeyOrder;
-}
-
-/** Some keys of a partition, in order: the entry numbers in `sorted` from index `from` to before index `to`. */
-export interface Stretch {
-  readonly sorted: Int32Array;
-  readonly from: number;
-  readonly to: number;
 }
 
 const NOTHING: Stretch = { sorted: new Int32Array(0), from: 0, to: 0 };
@@ -29,7 +20,7 @@ const NOTHING: Stretch = { sorted: new Int32Array(0), from: 0, to: 0 };
 export class KeyIndex {
   readonly arena = new Arena();
   keys = 0;
-  readonly #partitions = new Map<number, Partition>();
+  readonly #partitions: (Partition | undefined)[] = [];
 
   /** Set or remove one key. `segment` is the log segment that has the change; see {@link Arena.segment}. */
   apply({ partition, key, record }: Change, segment: number): void {
@@ -41,7 +32,7 @@ export class KeyIndex {
     }
     if (entry >= 0) this.arena.replace(entry, record);
     else entry = this.insert(partition, hash, key, record);
-    this.arena.segment[entry] = segment;
+    this.arena.setSegment(entry, segment);
   }
 
   get(partition: number, key: Uint8Array): Uint8Array | null {
@@ -51,17 +42,17 @@ export class KeyIndex {
 
   /** Returns the entry number of a key, or -1 if the partition does not have the key. */
   find(partition: number, hash: number, key: Uint8Array): number {
-    const found = this.#partitions.get(partition);
-    return found ? found.table.find(hash, key) : -1;
+    const found = this.#partitions[partition];
+    return found === undefined ? -1 : found.table.find(hash, key);
   }
 
   /** Add a key that the partition does not have yet. Returns its entry number. */
   insert(partition: number, hash: number, key: Uint8Array, record: Uint8Array): number {
-    let into = this.#partitions.get(partition);
-    if (!into) {
+    let into = this.#partitions[partition];
+    if (into === undefined) {
       const table = new KeyTable(this.arena);
       into = { table, order: new KeyOrder(this.arena, table) };
-      this.#partitions.set(partition, into);
+      this.#partitions[partition] = into;
     }
     const entry = this.arena.add(partition, key, record);
     into.table.insert(hash, entry);
@@ -71,20 +62,20 @@ export class KeyIndex {
   }
 
   remove(entry: number): void {
-    const partition = this.arena.partition[entry]!;
-    const { table, order } = this.#partitions.get(partition)!;
+    const partition = this.arena.partition(entry);
+    const { table, order } = this.#partitions[partition]!;
     order.remove(entry);
     table.remove(hashKey(this.arena.key(entry)), entry);
     this.arena.remove(entry);
     this.keys--;
-    if (table.count === 0) this.#partitions.delete(partition);
+    if (table.count === 0) this.#partitions[partition] = undefined;
   }
 
   /** Remove all keys of a partition. `beforeEach` is called with each entry just before the entry is removed. */
   drop(partition: number, beforeEach: (entry: number) => void = () => {}): void {
-    const dropped = this.#partitions.get(partition);
-    if (!dropped) return;
-    this.#partitions.delete(partition);
+    const dropped = this.#partitions[partition];
+    if (dropped === undefined) return;
+    this.#partitions[partition] = undefined;
     this.keys -= dropped.table.count;
     for (const entry of dropped.table.entries()) {
       beforeEach(entry);
@@ -92,22 +83,23 @@ export class KeyIndex {
     }
   }
 
-  /** See `Engine.partitions`. */
   partitions(): number[] {
-    return [...this.#partitions.keys()].sort((a, b) => a - b);
+    const numbers: number[] = [];
+    this.#partitions.forEach((found, partition) => found !== undefined && numbers.push(partition));
+    return numbers;
   }
 
   count(partition: number): number {
-    return this.#partitions.get(partition)?.table.count ?? 0;
+    return this.#partitions[partition]?.table.count ?? 0;
   }
 
-  /** Sort the keys of a partition in steps, so that other work can run. Do not add or remove keys of it meanwhile. */
+  /** Sort the keys of a partition in steps, so that other work can run. Meanwhile, do not add or remove keys there. */
   *ordering(partition: number): Generator<void, void, void> {
-    const found = this.#partitions.get(partition);
+    const found = this.#partitions[partition];
     if (found) yield* found.order.sorting();
   }
 
-  /** See `Engine.scan`. `record` may return null to leave an entry out of the page. */
+  /** See `Engine.scan`. The callback `record` returns the record of an entry, or null to leave out the entry. */
   scan(
     { partition, after, limit, limitBytes }: ScanOptions,
     recordBytes: (entry: number) => number = (entry) => this.arena.recordBytes(entry),
@@ -130,9 +122,6 @@ export class KeyIndex {
 
   /** The keys that are greater than `after`, or all keys. The result is valid until a key is added or removed. */
   ordered(partition: number, after: Uint8Array | undefined): Stretch {
-    const found = this.#partitions.get(partition);
-    if (!found) return NOTHING;
-    const { sorted, count } = found.order.sorted();
-    return { sorted, from: after ? found.order.firstAfter(after) : 0, to: count };
+    return this.#partitions[partition]?.order.stretch(after) ?? NOTHING;
   }
 }

@@ -1,9 +1,8 @@
 /**
  * Keeps the keys of one partition in order, for scans.
  *
- * The first scan sorts the keys into an array. Later, a removed key is taken out of the array at once. New keys are
- * collected in a list, and the next scan merges them into the array, with one binary search for each key. If the list
- * becomes too long, merging is not worthwhile: the array is dropped, and the next scan sorts all keys again.
+ * The first scan sorts the keys into an array. Later, a removed key is taken out of the array at once, and the next
+ * scan merges the new keys into it. If there are too many new keys, the next scan sorts all keys again.
  *
  * @module
  */
@@ -13,8 +12,15 @@ import type { Arena } from "./arena.ts";
 import type { KeyTable } from "./key_table.ts";
 import { sorting } from "./sort_entries.ts";
 
-/** If more new keys than this wait, or a quarter of the sorted keys, the next scan sorts all keys again. */
+/** A scan merges up to this many new keys, or a quarter of all keys if that is more. Otherwise it sorts all keys. */
 const ADDED = 1024;
+
+/** Keys in ascending order. Their entry numbers in the {@link Arena} are `sorted[from]` to `sorted[to - 1]`. */
+export interface Stretch {
+  readonly sorted: Int32Array;
+  readonly from: number;
+  readonly to: number;
+}
 
 export class KeyOrder {
   readonly #arena: Arena;
@@ -37,7 +43,7 @@ export class KeyOrder {
     this.#added = [];
   }
 
-  /** Remove an entry. Its key must still be in the arena, because it is needed to find the entry. */
+  /** Remove an entry. Call this before the arena removes the entry, because the key is still needed. */
   remove(entry: number): void {
     const sorted = this.#sorted;
     if (!sorted) return;
@@ -48,11 +54,14 @@ export class KeyOrder {
     } else this.#added.splice(this.#added.indexOf(entry), 1);
   }
 
-  /** Returns an array with the entries in key order, and their number. Unused space may follow them. */
-  sorted(): { readonly sorted: Int32Array; readonly count: number } {
+  /** The keys that are greater than `after`, or all keys. The result is valid until a key is added or removed. */
+  stretch(after: Uint8Array | undefined): Stretch {
     if (!this.#sorted) { for (const _ of this.sorting()); }
     else if (this.#added.length > 0) this.#merge(this.#sorted);
-    return { sorted: this.#sorted!, count: this.#count };
+    const sorted = this.#sorted!;
+    let from = after ? this.#firstAtOrAfter(after) : 0;
+    if (after && from < this.#count && this.#arena.hasKey(sorted[from]!, after)) from++;
+    return { sorted, from, to: this.#count };
   }
 
   /** Sort the entries in steps. See `KeyIndex.ordering`. */
@@ -63,12 +72,6 @@ export class KeyOrder {
     this.#sorted = sorted;
     this.#count = sorted.length;
     this.#added = [];
-  }
-
-  /** The index in the sorted array of the first key that is greater than `key`. Call {@link KeyOrder.sorted} first. */
-  firstAfter(key: Uint8Array): number {
-    const at = this.#firstAtOrAfter(key);
-    return at < this.#count && this.#arena.hasKey(this.#sorted![at]!, key) ? at + 1 : at;
   }
 
   #firstAtOrAfter(key: Uint8Array): number {

@@ -11,7 +11,7 @@
 import { murmur3 } from "../../actors/runtime/murmur3.ts";
 import type { Arena } from "./arena.ts";
 
-/** The ring uses another seed. Otherwise all keys of a partition would have the same highest bits. */
+/** Must differ from the ring's seed. Otherwise the hashes of all keys in a partition would begin with the same bits. */
 const SEED = 0x9747b28c;
 
 /** The hash of a key for a {@link KeyTable}. The key consists of the bytes from `start` to before `end`. */
@@ -24,7 +24,6 @@ export class KeyTable {
   /** Two numbers for each slot: the hash of a key, and its entry number plus 1 (0 if the slot is free). */
   #slots = new Int32Array(2 * 8);
   #mask = 7;
-  /** Number of entries. */
   count = 0;
 
   constructor(arena: Arena) {
@@ -40,14 +39,14 @@ export class KeyTable {
     }
   }
 
-  /** The table must not have the key yet. */
+  /** Add an entry. The table must not have its key yet. */
   insert(hash: number, entry: number): void {
     if (4 * (this.count + 1) > 3 * (this.#mask + 1)) this.#grow();
     this.#put(hash, entry);
     this.count++;
   }
 
-  /** The table must have the entry. */
+  /** Remove an entry. The table must have it. */
   remove(hash: number, entry: number): void {
     const slots = this.#slots;
     const mask = this.#mask;
@@ -55,8 +54,7 @@ export class KeyTable {
     while (slots[2 * hole + 1] !== entry + 1) hole = (hole + 1) & mask;
     for (let slot = (hole + 1) & mask; slots[2 * slot + 1] !== 0; slot = (slot + 1) & mask) {
       const home = slots[2 * slot]! & mask;
-      // A search for an entry begins at its slot `home`. If that slot is after the hole, the entry cannot move to the
-      // hole, because no search would find it there.
+      // Searches for the entry in `slot` begin at `home`. If that is after the free slot `hole`, do not move the entry.
       if (((slot - home) & mask) < ((slot - hole) & mask)) continue;
       slots[2 * hole] = slots[2 * slot]!;
       slots[2 * hole + 1] = slots[2 * slot + 1]!;

@@ -1,12 +1,11 @@
 /**
- * Sorts many entries by key.
+ * Sorts many entries by key. Each entry is given by its number in the {@link Arena}.
  *
- * Calling `sort` with a comparator would be simpler. But with a million keys, it calls the comparator some twenty times
- * for each key, and each call reads two keys from anywhere in memory. Here four bytes of each key are read once.
- * Together with the entry number they form a 64-bit number, and V8 sorts such plain numbers ten times as fast. Only
- * keys that are equal in these four bytes are then compared by their next four bytes (Bentley and Sedgewick, "Fast
- * Algorithms for Sorting and Searching Strings", SODA 1997). If there are very many entries, they are first put into
- * buckets by the same four bytes, so that the work can be done in steps.
+ * A comparator would be called some twenty times for each of a million keys, and each call reads two keys from anywhere
+ * in memory. Here four bytes of each key are read once. Together with the entry number they form a 64-bit number, and
+ * V8 sorts such plain numbers ten times as fast. Only keys that are equal in these four bytes are then compared by
+ * their next four bytes (Bentley and Sedgewick, "Fast Algorithms for Sorting and Searching Strings", SODA 1997). Very
+ * many entries are first put into buckets by the same four bytes, so that the work can be done in steps.
  *
  * @module
  */
@@ -25,12 +24,7 @@ const BUCKETS = 256;
  * Sort entry numbers by key, in place. Yields after each step of `step` entries, so that other work can run. All keys
  * must be different, but must begin with the same `depth` bytes.
  */
-export function* sorting(
-  arena: Arena,
-  entries: Int32Array,
-  step: number = STEP,
-  depth = 0,
-): Generator<void, void, void> {
+export function* sorting(arena: Arena, entries: Int32Array, step = STEP, depth = 0): Generator<void, void> {
   if (entries.length <= step) return sortBehind(arena, entries, depth);
   const words = new Uint32Array(entries.length);
   let least = 2 ** 32 - 1;
@@ -55,9 +49,7 @@ export function* sorting(
   }
 }
 
-/**
- * Group entries by bucket, and `words` in the same order. Returns where each bucket begins and where the last one ends.
- */
+/** Group `entries` and their key bytes, `words`, by bucket. Returns where each bucket begins, and the last one ends. */
 function scatter(entries: Int32Array, words: Uint32Array, bucketOf: (word: number) => number): Uint32Array {
   const starts = new Uint32Array(BUCKETS + 1);
   for (let i = 0; i < words.length; i++) starts[bucketOf(words[i]!) + 1]!++;
@@ -73,15 +65,12 @@ function scatter(entries: Int32Array, words: Uint32Array, bucketOf: (word: numbe
   return starts;
 }
 
-/**
- * Sort entries whose keys are equal in their first `depth` bytes. `words` has the next four bytes, if they were read.
- */
+/** Sort keys that are equal in their first `depth` bytes. `words` has their next four bytes, if already read. */
 function sortBehind(arena: Arena, entries: Int32Array, depth: number, words?: Uint32Array): void {
   const count = entries.length;
   if (count <= FEW) return void entries.sort((a, b) => arena.compare(a, b));
   const pairs = new BigUint64Array(count);
-  // Each 64-bit number has bytes of a key in its upper half, so that these bytes decide the order. Deno runs only on
-  // little-endian machines, which store the upper half second.
+  // The upper half of each number has bytes of a key. Deno's machines are little-endian, so this half comes second.
   const halves = new Uint32Array(pairs.buffer);
   for (let i = 0; i < count; i++) {
     halves[2 * i] = entries[i]!;
@@ -103,9 +92,8 @@ function sortBehind(arena: Arena, entries: Int32Array, depth: number, words?: Ui
 }
 
 /**
- * Move the keys that are shorter than `depth` bytes to the front, and sort them by length. Returns their number. In
- * their first `depth` bytes, all keys are equal if missing bytes count as zeros. So each shorter key is a prefix of the
- * longer ones.
+ * Move the keys that are shorter than `depth` bytes to the front, sorted by length. Returns how many there are. The
+ * other keys have the same `depth` bytes at their beginning; where a shorter key ends, they continue with zeros.
  */
 function endedFirst(arena: Arena, entries: Int32Array, depth: number): number {
   const ended = entries.filter((entry) => arena.keyBytes(entry) < depth);

@@ -1,9 +1,9 @@
 /**
- * Flushes memtables and compacts tables in the background. The work is done in slices, with pauses in between.
+ * Flushes memtables and compacts tables in the background, in slices.
  *
  * There is at most one flush and one compaction at a time. A compaction waits while a flush runs, because writes wait
- * for flushes. If the work fails, it is tried again later. But if a write or a sync of the disk failed, the store is
- * poisoned: it refuses all writes until the process restarts.
+ * for flushes. Failed work is tried again later. But if a write or a sync of the disk failed, the store is poisoned: it
+ * refuses all writes until the process restarts.
  *
  * @module
  */
@@ -88,8 +88,7 @@ export class Background {
     this.#callers++;
     try {
       for (;;) {
-        // Several callers may wait for the same compaction. When it ends, the first of them starts the next compaction,
-        // and the others have to wait again.
+        // When a compaction ends, the first of several callers starts the next one, and the others have to wait again.
         while (this.#compacting.task !== null) await this.#done(this.#compacting.task);
         const job = pickFully(tree.version, tree.options, before);
         if (job === null) return onProgress(1);
@@ -124,7 +123,7 @@ export class Background {
     const lost = lostPartitions(tree.version, salvaged);
     if (lost.length > 0 && !await onLoss(lost)) {
       tree.discard(added.map(({ table }) => table.number));
-      throw new EngineError("io", "could not save which partitions have lost data");
+      throw new EngineError("io", "could not save which partitions have lost data; nothing was changed");
     }
     quarantine(tree, removed);
     await tree.commit({ removed, added });
@@ -155,7 +154,7 @@ export class Background {
     });
   }
 
-  /** Wait until a task has ended. If the disk is full, reject at once, while the task waits for space. */
+  /** Wait until a task has ended. If the disk is full, reject at once, although the task still waits for space. */
   async #done(task: Promise<unknown>): Promise<void> {
     const failure = await Promise.race([task, this.#full.promise]);
     if (failure !== null) throw failure;
@@ -181,7 +180,7 @@ export class Background {
 
   /** @throws {EngineError} when the engine is closed or refuses writes */
   #refuse(): void {
-    if (this.#isStopping) throw new EngineError("closed", "the engine is closed");
+    if (this.#isStopping) throw new EngineError("closed", "the storage engine is closed");
     if (this.#tree.refusal !== null) throw this.#tree.refusal;
   }
 

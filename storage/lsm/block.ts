@@ -3,15 +3,13 @@
  * the offset `from`, and ends before the offset `to`.
  *
  * A key in a block is stored without the first bytes that it shares with the key before it. So a search has to read the
- * keys in order. But it does not need whole keys. It only remembers how many first bytes the last key shares with the
- * wanted key. It compares this number with the number of bytes that the next key shares with the last key:
+ * keys in order. But it need not build whole keys. It only compares two numbers: how many first bytes the previous key
+ * shares with the current key, and how many it shares with the wanted key (compare Manber and Myers, "Suffix Arrays",
+ * 1990, section 2). The previous key is always less than the wanted key, so:
  *
- * - If the next key shares more bytes with the last key, it is still less than the wanted key. The search continues.
- * - If the next key shares fewer bytes with the last key, it is greater than the wanted key. So the block does not have
- *   the wanted key.
- * - If the numbers are equal, the search compares the other bytes of the next key with the wanted key.
- *
- * This is the idea of Manber and Myers, "Suffix Arrays", 1990, section 2.
+ * - If the first number is greater, the current key is less than the wanted key, too. The search continues.
+ * - If the second number is greater, the current key is greater than the wanted key. So the block lacks the wanted key.
+ * - If the numbers are equal, the search compares the other bytes of the current key with the wanted key.
  *
  * @module
  */
@@ -25,17 +23,8 @@ function entriesEnd(bytes: Uint8Array, to: number): number {
   return to - 4 - 4 * u32At(bytes, to - 4);
 }
 
-/**
- * Returns the offset of the last restart that is not greater than `key`, or else of the first one. A restart is an
- * entry that has its whole key.
- */
-function restartBefore(
-  bytes: Uint8Array,
-  from: number,
-  to: number,
-  key: Uint8Array,
-  keyBytes: number,
-): number {
+/** Finds the last restart (an entry stored with its whole key) that is not greater than `key`, or else the first. */
+function lastRestart(bytes: Uint8Array, from: number, to: number, key: Uint8Array, keyBytes: number): number {
   const restarts = entriesEnd(bytes, to);
   let low = 0;
   let high = u32At(bytes, to - 4) - 1;
@@ -61,8 +50,8 @@ export function findInBlock(
   keyBytes: number,
 ): number {
   const end = entriesEnd(bytes, to);
-  let at = restartBefore(bytes, from, to, key, keyBytes);
-  let matched = 0; // how many bytes the last key has in common with `key`
+  let at = lastRestart(bytes, from, to, key, keyBytes);
+  let matched = 0; // how many first bytes the previous key has in common with `key`
   while (at < end) {
     const shared = varintAt(bytes, at);
     at += varintBytes(shared);
@@ -96,7 +85,7 @@ export class BlockWalker {
   #at = 0;
   #end = 0;
 
-  /** Begin to read a block. The first call of {@link BlockWalker.next} then goes to the first entry. */
+  /** Begin to read a block. {@link BlockWalker.next} then goes to the first entry. */
   enter(bytes: Uint8Array, from: number, to: number): void {
     this.bytes = bytes;
     this.#at = from;
@@ -106,7 +95,7 @@ export class BlockWalker {
   /** Begin to read a block at the first entry with `key` or a greater key. Returns false if there is no such entry. */
   enterAt(bytes: Uint8Array, from: number, to: number, key: Uint8Array, keyBytes: number): boolean {
     this.enter(bytes, from, to);
-    this.#at = restartBefore(bytes, from, to, key, keyBytes);
+    this.#at = lastRestart(bytes, from, to, key, keyBytes);
     while (this.next()) if (compareKeys(this.key, this.keyBytes, key, keyBytes) >= 0) return true;
     return false;
   }
@@ -132,7 +121,6 @@ export class BlockWalker {
   }
 }
 
-/** The number of entries from one restart to the next. */
 const RESTART_INTERVAL = 16;
 /** An entry takes at most this many bytes in addition to its key and its record, for three varints. */
 const ENTRY_OVERHEAD_BYTES = 15;
@@ -140,8 +128,9 @@ const ENTRY_OVERHEAD_BYTES = 15;
 export class BlockBuilder extends ByteWriter {
   entries = 0;
   #restarts: number[] = [];
-  readonly #lastKey = new Uint8Array(TABLE_KEY_BYTES);
-  #lastKeyBytes = 0;
+  /** An array that begins with the last added key. It stays valid after {@link BlockBuilder.finish}. */
+  readonly lastKey: Uint8Array = new Uint8Array(TABLE_KEY_BYTES);
+  lastKeyBytes = 0;
 
   constructor() {
     super(16 * 1024);
@@ -163,11 +152,11 @@ export class BlockBuilder extends ByteWriter {
     const mostBytes = BlockBuilder.entryBytes(keyBytes, length);
     if (this.next + mostBytes > this.target.length) this.grow(mostBytes);
     const bytes = this.target;
-    const lastKey = this.#lastKey;
+    const { lastKey } = this;
     let shared = 0;
     if (this.entries % RESTART_INTERVAL === 0) this.#restarts.push(this.next);
     else {
-      const most = keyBytes < this.#lastKeyBytes ? keyBytes : this.#lastKeyBytes;
+      const most = keyBytes < this.lastKeyBytes ? keyBytes : this.lastKeyBytes;
       while (shared < most && key[shared] === lastKey[shared]) shared++;
     }
     let at = putVarint(bytes, this.next, shared);
@@ -176,11 +165,11 @@ export class BlockBuilder extends ByteWriter {
     at = putVarint(bytes, at, recordBytes + 1);
     if (length > 0) bytes.set(from.subarray(recordAt, recordAt + length), at);
     this.next = at + length;
-    this.#lastKeyBytes = keyBytes;
+    this.lastKeyBytes = keyBytes;
     this.entries++;
   }
 
-  /** Complete the block and empty the builder. The returned bytes are valid until the next entry is added. */
+  /** Complete the block and empty the builder. The result is valid until the next entry is added. */
   finish(): Uint8Array {
     for (const restart of this.#restarts) this.u32(restart);
     this.u32(this.#restarts.length);

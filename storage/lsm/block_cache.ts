@@ -1,9 +1,9 @@
 /**
  * A cache of fixed size for the blocks that were read lately.
  *
- * A Map from blocks to arrays, in the order of their last use, would be simpler. But V8 takes longer to create an array
- * (2 us) than the system takes to read 4 KiB into it, and each hit would have to move an entry of the Map. Here blocks
- * are read into slots of slabs that stay in memory. A hash table in typed arrays finds the slot of a block.
+ * A Map from blocks to arrays would be simpler. But V8 takes longer to create an array (2 us) than the system takes to
+ * read 4 KiB into it. Here blocks are read into slots of slabs that stay in memory. A hash table in typed arrays finds
+ * the slot of a block.
  *
  * The clock algorithm chooses the slot for a new block. It checks the slots in a circle, and takes the first slot that
  * was not used since the last check (Corbató, "A Paging Experiment with the Multics System", 1968). This is nearly the
@@ -21,18 +21,16 @@ const SLAB_SLOTS = 256;
 export class BlockCache {
   readonly slotBytes: number;
   readonly #slots: number;
-  /** The memory of each slot. A slab is created when its first slot is used. */
+  /** The memory of each slot. It is allocated for many slots at once, when the first of them is used. */
   readonly #bytes: Uint8Array[] = [];
-  /** The block in each slot: its table (0 if there is none), number, begin and end, and whether it was used lately. */
+  /** The offsets at which the block in each slot begins and ends. The caller sets them after writing the block. */
+  readonly from: Uint32Array;
+  readonly to: Uint32Array;
+  /** The block in each slot: its table (0 if there is none), its number, and whether it was used lately. */
   readonly #table: Uint32Array;
   readonly #block: Uint32Array;
-  readonly #from: Uint32Array;
-  readonly #to: Uint32Array;
   readonly #used: Uint8Array;
-  /**
-   * A hash table: `#heads` has the first slot of each chain, and `#next` the next one. Both have 0 for none, or slot +
-   * 1.
-   */
+  /** Hash chains: the first slot of each chain, and the slot after each slot. Slot n is stored as n + 1; 0 is none. */
   readonly #heads: Uint32Array;
   readonly #next: Uint32Array;
   readonly #mask: number;
@@ -44,8 +42,8 @@ export class BlockCache {
     this.#slots = Math.max(1, Math.floor(sizeBytes / slotBytes));
     this.#table = new Uint32Array(this.#slots);
     this.#block = new Uint32Array(this.#slots);
-    this.#from = new Uint32Array(this.#slots);
-    this.#to = new Uint32Array(this.#slots);
+    this.from = new Uint32Array(this.#slots);
+    this.to = new Uint32Array(this.#slots);
     this.#used = new Uint8Array(this.#slots);
     this.#mask = 2 ** Math.ceil(Math.log2(this.#slots + 1)) - 1;
     this.#heads = new Uint32Array(this.#mask + 1);
@@ -77,20 +75,6 @@ export class BlockCache {
 
   bytes(slot: number): Uint8Array {
     return this.#bytes[slot]!;
-  }
-
-  /** Set the offsets in a slot at which its block begins and ends. Call this after writing the block to the slot. */
-  filled(slot: number, from: number, to: number): void {
-    this.#from[slot] = from;
-    this.#to[slot] = to;
-  }
-
-  from(slot: number): number {
-    return this.#from[slot]!;
-  }
-
-  to(slot: number): number {
-    return this.#to[slot]!;
   }
 
   forget(slot: number): void {

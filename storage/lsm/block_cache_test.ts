@@ -7,13 +7,14 @@ const SLOT_BYTES = 16;
 /** The cached bytes of a block; null when it is not cached. */
 function shown(cache: BlockCache, table: number, block: number): Uint8Array | null {
   const slot = cache.find(table, block);
-  return slot < 0 ? null : cache.bytes(slot).slice(cache.from(slot), cache.to(slot));
+  return slot < 0 ? null : cache.bytes(slot).slice(cache.from[slot], cache.to[slot]);
 }
 
 function put(cache: BlockCache, table: number, block: number, content: Uint8Array): void {
   const slot = cache.claim(table, block);
   cache.bytes(slot).set(content, SLOT_BYTES - content.length);
-  cache.filled(slot, SLOT_BYTES - content.length, SLOT_BYTES);
+  cache.from[slot] = SLOT_BYTES - content.length;
+  cache.to[slot] = SLOT_BYTES;
 }
 
 Deno.test("block cache: it returns the content that was last put in for a block", () => {

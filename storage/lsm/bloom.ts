@@ -2,10 +2,9 @@
  * Bloom filters tell whether a table may have a key, without reading the table.
  *
  * Each key sets a few bits of the filter, at positions that are computed from its hash. If one of the bits of a key is
- * not set, the table certainly does not have the key (Bloom, "Space/Time Trade-offs in Hash Coding with Allowable
- * Errors", 1970). With ten bits per key and seven positions, there is a false positive for one missing key in 120. All
- * positions are computed from two hashes, as h1 + i h2. This works as well as seven hashes (Kirsch and Mitzenmacher,
- * "Less Hashing, Same Performance", 2006).
+ * not set, the table does not have the key (Bloom, "Space/Time Trade-offs in Hash Coding with Allowable Errors", 1970).
+ * With ten bits per key and seven positions, there is a false positive for one missing key in 120. The positions are
+ * computed from two hashes, as h1 + i h2 (Kirsch and Mitzenmacher, "Less Hashing, Same Performance", 2006).
  *
  * @module
  */
@@ -27,16 +26,19 @@ function stepOf(hash: number): number {
   return (hash >>> 17 | hash << 15) >>> 0;
 }
 
+// `>>> 0` tells the compiler that a number has 32 bits. Floating-point remainders would take twice as long.
+
 /** @param hashes the {@link filterHash} of each key */
 export function buildFilter(hashes: readonly number[]): Uint8Array {
   const filter = new Uint8Array(Math.max(8, Math.ceil(hashes.length * BITS_PER_KEY / 8)));
-  const bits = filter.length * 8;
-  for (let hash of hashes) {
+  const bits = filter.length * 8 >>> 0;
+  for (const hash of hashes) {
     const step = stepOf(hash);
+    let at = hash >>> 0;
     for (let probe = 0; probe < PROBES; probe++) {
-      const bit = hash % bits;
+      const bit = at % bits;
       filter[bit >>> 3]! |= 1 << (bit & 7);
-      hash = (hash + step) >>> 0;
+      at = (at + step) >>> 0;
     }
   }
   return filter;
@@ -44,12 +46,13 @@ export function buildFilter(hashes: readonly number[]): Uint8Array {
 
 /** Whether a table with this filter may have the key with this hash. False is always right, true is sometimes wrong. */
 export function mayHold(filter: Uint8Array, hash: number): boolean {
-  const bits = filter.length * 8;
+  const bits = filter.length * 8 >>> 0;
   const step = stepOf(hash);
+  let at = hash >>> 0;
   for (let probe = 0; probe < PROBES; probe++) {
-    const bit = hash % bits;
+    const bit = at % bits;
     if ((filter[bit >>> 3]! & 1 << (bit & 7)) === 0) return false;
-    hash = (hash + step) >>> 0;
+    at = (at + step) >>> 0;
   }
   return true;
 }

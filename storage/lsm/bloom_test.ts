@@ -17,7 +17,7 @@ function findsItsKeys(lookedFor: (hash: number) => number): void {
 
 Deno.test("bloom: the filter finds every key that it was built from", () => findsItsKeys((hash) => hash));
 
-Deno.test("planted bug is caught: the filter is asked for a wrong hash", () => {
+Deno.test("planted bug is caught: the Bloom filter is asked for the wrong hash of a key", () => {
   assertThrows(() => findsItsKeys((hash) => (hash ^ hash << 1) >>> 0));
 });
 

@@ -1,17 +1,15 @@
 /**
  * Flushing writes frozen memtables to a table of level 0. Compaction merges tables of one level with the tables that
- * they overlap in the next level.
+ * they overlap in the next level. The work is done in slices, and other work can run in between.
  *
  * A flush has three steps, and their order matters. First the new table becomes durable. Then an edit of the manifest
  * names the table. Finally, the segments of the log with the same changes are removed. If a crash interrupts this, the
  * next start removes a table that no edit names, and does not replay segments whose records are in tables.
  *
- * A compaction writes new tables for the next level, with only the youngest entry of each key. If this entry is a
- * removal, it has to stay as long as a deeper level may have a record of the key. Bitcask's merge dropped such removals
- * too early (#82 in `tests/FAULTS.md`). Entries that are hidden because their partition was dropped are left out
- * (O'Neil, Cheng, Gawlick and O'Neil, "The Log-Structured Merge-Tree", 1996, section 3; LevelDB's `doc/impl.md`).
- *
- * The work is done in slices, and other work can run in between.
+ * A compaction keeps only the youngest entry of each key. If this entry is a removal, it has to stay as long as a
+ * deeper level may have a record of the key. Bitcask's merge dropped such removals too early (#82 in
+ * `tests/FAULTS.md`). Entries that are hidden because their partition was dropped are left out (O'Neil, Cheng, Gawlick
+ * and O'Neil, "The Log-Structured Merge-Tree", 1996, section 3; LevelDB's `doc/impl.md`).
  *
  * @module
  */
@@ -29,7 +27,7 @@ import { TableWriter } from "./table_writer.ts";
 import type { Tree } from "./tree.ts";
 import { type Changes, type Edit, sourcesOf, type TableMeta } from "./version.ts";
 
-/** Called between two slices. Resolves when the work may continue, and rejects when it must stop. */
+/** Background work calls this from time to time. Resolves when the work may continue, and rejects when it must stop. */
 export type Turn = () => Promise<void>;
 
 /** Merge the tables of a job into new tables. Returns the changes that the caller has to commit to the manifest. */
@@ -45,25 +43,20 @@ export async function compact(tree: Tree, job: Job, turn: Turn): Promise<Changes
   );
   const keeps = ({ key, keyBytes, recordBytes, age }: Cursor) => {
     if (age <= version.lineOf(partitionOf(key))) return false;
-    // If the new table stays in level 0, all removals stay, too: older tables of level 0 may have records of the
-    // removed keys.
+    // In level 0 all removals stay: older tables of the level may have records of the removed keys.
     return into === 0 || recordBytes !== REMOVED || version.mayHoldBelow(into, key, keyBytes);
   };
   const age = Math.max(...inputs.map((table) => table.age));
   const tableBytes = into === 0 ? Infinity : tree.options.tableBytes;
-  const added = await writeTables(
-    tree,
-    { merge: new Merge(cursors), keeps, age, level: into, tableBytes },
-    turn,
-  );
-  return { removed, added };
+  const run = { merge: new Merge(cursors), keeps, age, level: into, tableBytes };
+  return { removed, added: await writeTables(tree, run, turn) };
 }
 
 /** Write all frozen memtables to a new table of level 0. */
 export async function flush(tree: Tree, turn: Turn): Promise<void> {
   const [active, ...waiting] = tree.view.memtables;
   if (waiting.length === 0) return;
-  /** Maps each dropped partition to its line: the highest age of its hidden entries (see `version.ts`). */
+  /** Maps each dropped partition to a number: its entries in memtables with an `age` up to this number are left out. */
   const drops = new Map<number, number>();
   for (const memtable of waiting) {
     for (const partition of memtable.drops) {
@@ -83,7 +76,7 @@ export function isLogTooLong({ wal, version }: Tree): boolean {
   return wal.oldest < version.edit.walFrom;
 }
 
-/** Remove these segments of the log. The rest must be durable first, because an empty log would look damaged. */
+/** Remove the log segments whose records are all in tables. Sync the others first: an empty log looks damaged. */
 export async function shortenLog({ wal, version }: Tree): Promise<void> {
   await wal.sync();
   await wal.removeBefore(version.edit.walFrom);
@@ -91,7 +84,6 @@ export async function shortenLog({ wal, version }: Tree): Promise<void> {
 
 export interface Run {
   readonly merge: Merge;
-  /** Returns whether to write an entry. If not, the entry is left out. */
   readonly keeps: (entry: Cursor) => boolean;
   readonly age: number;
   readonly level: number;
@@ -99,16 +91,12 @@ export interface Run {
   readonly tableBytes: number;
 }
 
-/** A new table is synced after this many bytes, so that syncs of the log need not wait too long. */
+/** A new table is synced each time it has grown by this many bytes. One long sync would delay syncs of the log. */
 const SYNC_BYTES = 2 * 1024 * 1024;
-/** The work of a slice is measured in bytes. Each entry counts as its key, its record and this many bytes. */
+/** Merging an entry counts as work on this many bytes, in addition to the size of the entry. */
 const ENTRY_WORK_BYTES = 64;
 
-/**
- * Write the entries of a merge to new tables, and make the tables durable. After an error they are removed.
- *
- * @throws {EngineError} rejects with `full`, `exhausted`, `io`, `closed`, `corrupt` (an input is damaged) or `poisoned`
- */
+/** Write the entries of a merge to new tables, and make them durable. After an error, the new tables are removed. */
 export async function writeTables(tree: Tree, run: Run, turn: Turn): Promise<Edit["added"]> {
   const { disk, directory, sliceBytes } = tree.options;
   const { merge, keeps, age, level, tableBytes } = run;
@@ -171,7 +159,7 @@ function begin({ manifest, options }: Tree, level: number, numbers: number[]): T
   return new TableWriter(file, { number, seed, blockBytes, compress: level >= compressFrom });
 }
 
-/** After a failed sync nobody knows what the file has. But without a file descriptor, the disk did not try to sync. */
+/** Wait for a sync. Failure poisons the store, unless the sync never began because no file descriptor was left. */
 async function syncing(sync: Promise<void>): Promise<void> {
   try {
     await sync;

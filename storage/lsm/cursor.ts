@@ -1,12 +1,9 @@
 /**
- * Cursors read sorted entries in order. Memtables, tables, levels and merges of them are all read in this way.
+ * Cursors read sorted entries in order. Memtables, tables, levels and merges of them are all read in this way. A
+ * compaction reads millions of entries. So a cursor creates no objects: its fields describe the current entry.
  *
- * A compaction reads millions of entries, and a generator would create three objects for each of them. So a cursor is
- * one object whose fields describe the current entry.
- *
- * A {@link Merge} keeps its sources in a list that is sorted by their current keys. So the source with the smallest key
- * is first, and sources with the same key follow it. When a source has moved to its next entry, it also moves to its
- * new place in the list. Most entries come from the largest source, which often stays first.
+ * A {@link Merge} keeps its sources in a list that is sorted by their current keys. When a source has moved to its next
+ * entry, it also moves to its new place in the list. Often the same source stays first for many entries.
  *
  * @module
  */
@@ -18,26 +15,23 @@ export const REMOVED = -1;
 
 /** The fields describe the current entry. They are valid until the cursor moves. */
 export interface Cursor {
-  /** Whether there is a current entry. */
   readonly valid: boolean;
-  /** An array that begins with the table key. */
+  /** An array that begins with the table key: the partition and the key (`table_key.ts`). */
   readonly key: Uint8Array;
-  /** Size of the table key. */
   readonly keyBytes: number;
-  /** An array that contains the record. */
+  /** The record is in `bytes`, and begins at the offset `recordAt`. */
   readonly bytes: Uint8Array;
-  /** The offset of the record in `bytes`. */
   readonly recordAt: number;
   /** Size of the record, or {@link REMOVED}. */
   readonly recordBytes: number;
-  /** The age of the memtable or table that has the entry (see `version.ts`). */
+  /** The `age` of the memtable or table that has the entry: a greater number means newer data (see `version.ts`). */
   readonly age: number;
   next(): void;
 }
 
 interface Source {
   readonly cursor: Cursor;
-  /** 0 for the youngest source, and higher for older ones. */
+  /** 0 for the source with the newest data, and higher for sources with older data. */
   readonly rank: number;
 }
 
@@ -51,7 +45,6 @@ export class Merge {
       .sort(compareSources);
   }
 
-  /** The current entry; null after the last one. */
   get current(): Cursor | null {
     return this.#sources[0]?.cursor ?? null;
   }

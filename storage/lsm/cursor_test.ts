@@ -47,9 +47,9 @@ function likeItsTwin(isYoungestFirst: boolean): void {
   }));
 }
 
-Deno.test("merge: each key appears once, in order, with the record of the youngest source", () =>
+Deno.test("merge: each key appears once, in order, with the record of the newest source", () =>
   likeItsTwin(true));
 
-Deno.test("planted bug is caught: the oldest source counts instead of the youngest", () => {
+Deno.test("planted bug is caught: a merge returns the record of the oldest source instead of the newest", () => {
   assertThrows(() => likeItsTwin(false));
 });

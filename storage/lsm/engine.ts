@@ -5,8 +5,7 @@
  * collected in memory, in a memtable, and are also written to a log. Full memtables are written to disk as sorted
  * tables, and the tables are merged level by level. So each byte is written some ten times in all, but always together
  * with many others. A read has to look into some ten places, but Bloom filters rule out most of them (O'Neil, Cheng,
- * Gawlick and O'Neil, "The Log-Structured Merge-Tree", Acta Informatica, 1996; Chang et al., "Bigtable", OSDI 2006,
- * section 5.3; LevelDB's `doc/impl.md`).
+ * Gawlick and O'Neil, "The Log-Structured Merge-Tree", 1996; Chang et al., "Bigtable", OSDI 2006, section 5.3).
  *
  * Read on in `version.ts` (which files make up a store, how partitions are dropped), `manifest.ts` (how one version
  * replaces another), `compaction.ts` (how tables are created and removed), `view.ts` (reading), `write_control.ts`
@@ -35,13 +34,13 @@ import { debtBytes } from "./pick.ts";
 import type { Tree } from "./tree.ts";
 import type { TableMeta } from "./version.ts";
 import { copyTree, verifyTree } from "./whole_store.ts";
-import { delayOf, pressureOf } from "./write_control.ts";
+import { delayOf } from "./write_control.ts";
 
 const DONE = Promise.resolve();
 /** `close` flushes the memtables if the log is longer than this. A shorter log is replayed in a few milliseconds. */
 const SHORT_LOG_BYTES = 256 * 1024;
 
-/** @throws {EngineError} the errors of `openJournal`; `corrupt` also when parts of the store are missing */
+/** Open a store. @throws {EngineError} like `openJournal`, and also `corrupt` if parts of the store are missing */
 export async function openLsmEngine(options: LsmOptions): Promise<LsmEngine> {
   const { tree, damage } = await openTree(options);
   return new LsmEngine(tree, damage);
@@ -53,7 +52,7 @@ export class LsmEngine implements Engine {
   readonly #tree: Tree;
   readonly #background: Background;
   #closing: Promise<void> | null = null;
-  /** Damaged tables that were reported already. The manifest marks them as damaged, or will do so soon. */
+  /** Numbers of damaged tables that were already reported. */
   readonly #reported: Set<number>;
   /** The last call of `#later`: its argument and its result. Writes in one turn of the event loop share both. */
   #delayed: { readonly durable: Promise<void>; readonly later: Promise<void> } | null = null;
@@ -73,11 +72,10 @@ export class LsmEngine implements Engine {
     const tree = this.#tree;
     this.#check();
     checkChanges(changes);
-    if (tree.refusal !== null) throw tree.refusal;
+    const { refusal, pressure } = tree;
+    if (refusal !== null) throw refusal;
     if (changes.length === 0) return DONE;
-    const { waitingBytes, version, options } = tree;
-    const pressure = pressureOf({ waitingBytes, level0Tables: version.levels[0]!.length }, options);
-    if (pressure >= 1) throw new EngineError("overloaded", "writes come faster than they can be compacted");
+    if (pressure >= 1) throw new EngineError("overloaded", "too many writes at once; try again later");
     const durable = tree.wal.append(CHANGES_RECORD, encodeChanges(changes));
     for (const change of changes) tree.view.memtables[0].apply(change);
     this.#freezeIfFull();
@@ -181,12 +179,12 @@ export class LsmEngine implements Engine {
       this.#tree.close();
       await Promise.allSettled([wal.close(), manifest.journal.close()]);
     }
-    await wal.close(); // returns the same promise again; it rejects if some changes are not durable
+    await wal.close(); // it is closed already; this only rejects if some changes are not durable
     if (this.#tree.refusal !== null) throw this.#tree.refusal;
   }
 
   #check(): void {
-    if (this.#closing) throw new EngineError("closed", "the engine is closed");
+    if (this.#closing) throw new EngineError("closed", "the storage engine is closed");
   }
 
   #freezeIfFull(): void {
@@ -196,7 +194,7 @@ export class LsmEngine implements Engine {
     this.#background.wake();
   }
 
-  /** Resolves after `durable`, and at least one turn of the event loop later, so that background work can run. */
+  /** Resolves when `durable` has resolved and `delayMs` have passed. Even a delay of 0 ms lets background work run. */
   #later(durable: Promise<void>, delayMs: number): Promise<void> {
     if (this.#delayed?.durable === durable) return this.#delayed.later;
     const later = Promise.all([durable, pause(this.#tree.options.clock, delayMs)]).then(() => {});

@@ -166,7 +166,7 @@ Deno.test("lsm: parallel compactions do not do the same job twice", async () => 
   await world.settle(engine.close());
 });
 
-Deno.test("lsm: compaction waits for its budget, and the engine can close meanwhile", async () => {
+Deno.test("lsm: compaction waits until its disk budget allows it, and the engine can be closed meanwhile", async () => {
   const world = simulatedWorld(1);
   let asked = 0;
   const pace = { trySpend: () => ++asked < 0 };
@@ -449,7 +449,7 @@ Deno.test("FAULTS 40: reads report damage in a table, and the next start removes
   await world.settle(engine.close());
 });
 
-Deno.test("FAULTS 40: the log reports a damaged table once, however often it is read", async () => {
+Deno.test("FAULTS 40: only one error is logged for a damaged table, however often the table is read", async () => {
   const world = simulatedWorld(1);
   await made(world);
   const path = names(world, ".sst").at(-1)!;
@@ -565,7 +565,7 @@ Deno.test("FAULTS 40: a scan that skips damaged records shows every key that get
   await world.settle(engine.close());
 });
 
-Deno.test("lsm: the records of a dropped partition do not return when young tables are merged into one", async () => {
+Deno.test("lsm: the records of a dropped partition do not return when new tables are merged into one", async () => {
   const world = simulatedWorld(1);
   const options = { level0Tables: 2, memtableBytes: 512, levelBytes: 1 << 20, tableBytes: 1 << 20 };
   let engine = await open(world, options);
@@ -861,7 +861,7 @@ Deno.test("lsm: opening removes tables that the store does not use, also those t
   await world.settle(engine.close());
 });
 
-Deno.test("lsm: if the manifest takes no more edits, writes are refused at once (989006663)", async () => {
+Deno.test("lsm: if no more edits can be written to the manifest, writes are refused at once (seed 989006663)", async () => {
   /** Compact a store. At the end of rewriting number `failsAt` of the manifest, syncing its directory fails. */
   const compacted = async (keys: number, failsAt: number) => {
     const world = simulatedWorld(1);

@@ -1,9 +1,7 @@
 /**
- * Encodes and decodes the frames and the footer of a table. `storage/FORMAT.md` has the grammar. No other module writes
- * or reads these bytes.
- *
- * The checksums of tables are CRC-32, while those of journals are CRC-32C. For a block of 4 KiB, the CRC-32 of
- * `node:zlib` takes 0.2 us and our CRC-32C takes 3.5 us. Reading the block takes 2 us.
+ * Encodes and decodes the frames and the footer of a table. `storage/FORMAT.md` has the grammar. The checksums are
+ * CRC-32, while those of journals are CRC-32C: for a block of 4 KiB, CRC-32 takes 0.2 us with `node:zlib`, and our
+ * CRC-32C takes 3.5 us.
  *
  * @module
  */
@@ -15,7 +13,6 @@ import { seedAt } from "../journal/format.ts";
 
 /** The format version that this code writes, and the highest that it reads. */
 export const FORMAT_VERSION = 1;
-/** Size of the header before a frame's content. */
 export const FRAME_HEADER_BYTES = 10;
 const FOOTER_COPY_BYTES = 32;
 /** A table ends with two equal copies of the footer, so one of them may be damaged. */
@@ -27,26 +24,9 @@ export const COMPRESSION = { none: 0, zstd: 1 } as const;
 
 const MAGIC = encodeUtf8("denamost");
 
-/**
- * Write the header of the frame at `bytes[at]`, which is at `facts.offset` in the file. Its content must be there
- * already.
- */
-export function sealFrame(
-  bytes: Uint8Array,
-  at: number,
-  contentBytes: number,
-  facts: {
-    readonly seed: number;
-    readonly offset: number;
-    readonly kind: number;
-    readonly compression: number;
-  },
-): void {
-  putU32(bytes, at + 4, contentBytes);
-  bytes[at + 8] = facts.kind;
-  bytes[at + 9] = facts.compression;
-  const covered = bytes.subarray(at + 4, at + FRAME_HEADER_BYTES + contentBytes);
-  putU32(bytes, at, crc32(covered, seedAt(facts.seed, facts.offset)));
+/** Set the checksum of the complete frame in `bytes`, which is at `offset` in the file. `seed` is that of the table. */
+export function sealFrame(bytes: Uint8Array, seed: number, offset: number): void {
+  putU32(bytes, 0, crc32(bytes.subarray(4), seedAt(seed, offset)));
 }
 
 /** Size of the content of the frame at `bytes[at]`. It may be wrong if the checksum was not verified. */
@@ -54,19 +34,12 @@ export function contentBytesAt(bytes: Uint8Array, at: number): number {
   return u32At(bytes, at + 4);
 }
 
-/** How the content of the frame at `bytes[at]` is compressed. */
 export function compressionAt(bytes: Uint8Array, at: number): number {
   return bytes[at + 9]!;
 }
 
-/** Whether the frame has the right size and checksum. `offset` is its place in the file. */
-export function frameVerifies(
-  bytes: Uint8Array,
-  at: number,
-  end: number,
-  seed: number,
-  offset: number,
-): boolean {
+/** Whether the frame at `bytes[at]` has the right size and checksum. `offset` is its place in the file. */
+export function isIntact(bytes: Uint8Array, at: number, end: number, seed: number, offset: number): boolean {
   return end - at >= FRAME_HEADER_BYTES && contentBytesAt(bytes, at) === end - at - FRAME_HEADER_BYTES &&
     crc32(bytes.subarray(at + 4, end), seedAt(seed, offset)) === u32At(bytes, at);
 }

@@ -56,7 +56,7 @@ Deno.test("table: the example in FORMAT.md is read and written as documented", (
   assertEquals(written, example);
 });
 
-Deno.test("edit: the example in FORMAT.md is read and written as documented", () => {
+Deno.test("manifest edit: the example in FORMAT.md is read and written as documented", () => {
   const example = formatExample("edit");
   const edit: Edit = {
     number: 12,

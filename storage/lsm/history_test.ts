@@ -122,7 +122,7 @@ function onlyWhatIsNeeded(world: SimulatedWorld): void {
 
 Deno.test("lsm: during flushes and compactions, the engine behaves like a Map", () => likeItsTwin(20));
 
-Deno.test("planted bug is caught: a dropped partition hides entries by the number of their table, not by its age", () =>
+Deno.test("planted bug is caught: entries of a dropped partition return when compaction writes them to a table with a new number", () =>
   planted(
     Tree.prototype,
     "commit",
@@ -139,7 +139,7 @@ Deno.test("planted bug is caught: a dropped partition hides entries by the numbe
   ));
 const { commit } = Tree.prototype;
 
-Deno.test("planted bug is caught: the engine forgets which entries a dropped partition hides", () =>
+Deno.test("planted bug is caught: after a partition was dropped, its old entries can still be read", () =>
   planted(
     Version.prototype,
     "lineOf",
@@ -147,7 +147,7 @@ Deno.test("planted bug is caught: the engine forgets which entries a dropped par
     async () => void await assertRejects(() => likeItsTwin(1000)),
   ));
 
-Deno.test("FAULTS 45, planted bug is caught: compaction drops a removal while a deeper level has the value", () =>
+Deno.test("FAULTS 45, planted bug is caught: compaction drops the record of a removal while a deeper level has the removed value", () =>
   planted(
     Version.prototype,
     "mayHoldBelow",

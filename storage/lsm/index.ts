@@ -1,19 +1,19 @@
 /**
- * The index of a table tells which block may have a key.
- *
- * For each block except the first, it has a bound. This is the shortest prefix of the block's first key that is greater
- * than all keys of the earlier blocks. A bound has only a few bytes, however long the keys are (Bayer and Unterauer,
- * "Prefix B-trees", 1977, section 3).
+ * The index of a table tells which block may have a key. For each block except the first, it has a bound: the shortest
+ * prefix of the block's first key that is greater than all keys of the earlier blocks. A bound has only a few bytes,
+ * however long the keys are (Bayer and Unterauer, "Prefix B-trees", 1977, section 3).
  *
  * @module
  */
 
 import { ByteWriter } from "../../actors/runtime/byte_writer.ts";
 import { putU32, u16At, u32At } from "../../actors/runtime/bytes.ts";
+import { Slab } from "../../actors/runtime/slab.ts";
 import { compareKeys } from "./table_key.ts";
 
 /** Size of an index entry without its bound: offset of the block, size of the block, length of the bound. */
 const ENTRY_BYTES = 10;
+const slab = new Slab(4 * 1024, 256);
 
 export class IndexBuilder {
   readonly #bytes = new ByteWriter();
@@ -23,7 +23,7 @@ export class IndexBuilder {
     this.#bytes.u32(0); // the number of blocks, which `finish` sets
   }
 
-  /** `bound` is greater than all keys of earlier blocks, and not greater than any key of this block. */
+  /** Add a block. `bound` is greater than all keys of earlier blocks, and not greater than any key of this block. */
   add(offset: number, sizeBytes: number, bound: Uint8Array): void {
     this.#bytes.u32(offset);
     this.#bytes.u32(sizeBytes);
@@ -47,13 +47,15 @@ export function boundBetween(
 ): Uint8Array {
   let shared = 0;
   while (shared < beforeBytes && shared < keyBytes && before[shared] === key[shared]) shared++;
-  return key.slice(0, shared + 1);
+  const bound = slab.take(shared + 1);
+  for (let i = 0; i <= shared; i++) bound[i] = key[i]!;
+  return bound;
 }
 
 export class BlockIndex {
   readonly count: number;
   readonly #bytes: Uint8Array;
-  /** Maps each block to the offset of its bound in `#bytes`. The rest of its entry is stored before the bound. */
+  /** Maps each block to the offset of its bound in `#bytes`. The rest of the index entry is stored before the bound. */
   readonly #boundAt: Uint32Array;
   /** Maps each block to the first six bytes of its bound, as a number. Most comparisons need only this number. */
   readonly #heads: Float64Array;

@@ -1,10 +1,9 @@
 /**
- * The manifest: the durable record of the store's current version.
+ * The manifest: the durable record of the store's current version, which is a list of tables.
  *
- * It is a journal of edits. An edit is one record, so after a crash the new version counts as a whole or not at all.
- * Each edit is written twice, with at least one disk sector in between. If one copy is damaged, the other is used.
- * Edits are numbered, so that none is applied twice. When the manifest has grown too long, the current version is
- * written as one edit that needs no earlier edits, and the earlier edits are removed.
+ * It is a journal of edits, which turn one version into the next. An edit is one record, so a crash cannot divide it.
+ * Each edit is written twice, and numbered so that none is applied twice. When the manifest has grown too long, the
+ * current version is written as one edit that needs no earlier edits, and the earlier edits are removed.
  *
  * If an edit were missing, removed keys would come back. So if both copies of an edit are damaged, the store is not
  * opened, and nothing is changed. But if the last edits are missing, the manifest just describes an earlier version.
@@ -23,7 +22,7 @@ import type { AllOptions } from "./options.ts";
 import { type Changes, type Edit, Version } from "./version.ts";
 
 const EDIT_RECORD = 1;
-/** Type of the record between the two copies of an edit. It is so long that no disk sector has bytes of both copies. */
+/** Type of a record between the two copies of an edit, so long that no disk sector has bytes of both copies. */
 const SPACER_RECORD = 2;
 const SPACER = new Uint8Array(4096).fill(0xff);
 
@@ -50,10 +49,8 @@ class Replay {
 }
 
 /**
- * `inspect` is called with the current version, or with null for a new store, before anything is changed. It may throw
- * to refuse the store. `first` returns the first edit of a new store.
- *
- * @throws {EngineError} the errors of `openJournal`; `corrupt` also when edits are missing
+ * Open a manifest, or create it with the edit `first`. Before anything is changed, `inspect` gets the current version
+ * (null for a new store), and may throw to refuse the store. @throws {EngineError} `corrupt` also if edits are missing
  */
 export async function openManifest(
   options: AllOptions,
@@ -99,7 +96,6 @@ function appendEdit(journal: Journal, edit: Edit): Promise<void> {
 
 export class Manifest {
   readonly #options: AllOptions;
-  #version: Version;
   /** Resolves when all commits so far have ended. */
   #committing: Promise<void> = Promise.resolve();
   #nextFile: number;
@@ -108,23 +104,18 @@ export class Manifest {
   /** Called when the disk is too full for an edit. The commit then waits. If this is null, the commit fails instead. */
   onFull: ((error: EngineError) => void) | null = null;
 
-  constructor(options: AllOptions, readonly journal: Journal, version: Version) {
+  constructor(options: AllOptions, readonly journal: Journal, public version: Version) {
     this.#options = options;
-    this.#version = version;
     this.#nextFile = version.edit.nextFile;
   }
 
-  get version(): Version {
-    return this.#version;
-  }
-
-  /** Returns an unused number for a new table. */
   nextFile(): number {
     return this.#nextFile++;
   }
 
   /**
-   * When the changes are durable, the changed version becomes the current one, and `onChanged` is called at once.
+   * Write changes to the manifest. When they are durable, the changed version becomes the current one, and `onChanged`
+   * is called at once.
    *
    * @throws {EngineError} rejects with `poisoned`, `closed`, `full` or `exhausted`; then it is unknown whether the next
    * process will find the old version or the new one
@@ -136,9 +127,9 @@ export class Manifest {
   }
 
   async #commit(changes: Changes, onChanged: () => void): Promise<void> {
-    const next = this.#version.after({ ...changes, nextFile: this.#nextFile });
+    const next = this.version.after({ ...changes, nextFile: this.#nextFile });
     await this.#append(next.edit);
-    this.#version = next;
+    this.version = next;
     onChanged();
     const { journal } = this;
     if (journal.sizeBytes > Math.max(this.#options.manifestBytes, 4 * this.#wholeBytes)) {
@@ -149,10 +140,10 @@ export class Manifest {
   /** Replace all edits by one that describes the whole current version. */
   async #rewrite(): Promise<void> {
     const { journal } = this;
-    const whole = this.#version.asWhole(this.#version.edit.number + 1);
+    const whole = this.version.asWhole(this.version.edit.number + 1);
     journal.seal();
     await this.#append(whole);
-    this.#version = new Version(whole, null);
+    this.version = new Version(whole, null);
     try {
       await journal.removeBefore(journal.segment);
     } catch (error) {
@@ -168,7 +159,7 @@ export class Manifest {
         return await durable;
       } catch (error) {
         if (!passes(error) || this.onFull === null) throw error;
-        // The journal keeps the edit and writes it as soon as it can, so only wait for a sync.
+        // Do not append the edit again: the journal has kept it, and writes it when the disk has space.
         this.onFull(error);
         await pause(this.#options.clock, LIMITS.fullProbeMs);
         durable = this.journal.sync();

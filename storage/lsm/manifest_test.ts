@@ -35,7 +35,7 @@ const edit: fc.Arbitrary<Edit> = fc.record({
   damaged: fc.array(u32, { maxLength: 4 }),
 });
 
-Deno.test("edits: decoding returns the encoded edit, and rejects bytes that are cut off or too long", () => {
+Deno.test("manifest edits: decoding returns the encoded edit, and rejects bytes that are cut off or too long", () => {
   fc.assert(
     fc.property(edit, (edit) => {
       const encoded = encodeEdit(edit);
@@ -141,7 +141,7 @@ Deno.test("FAULTS 41: a flipped bit in the manifest loses nothing", async () => 
   }
 });
 
-Deno.test("FAULTS 41: after damage to a sector of the manifest, the other copy of the edit counts", async () => {
+Deno.test("FAULTS 41: if a sector of the manifest is damaged, the other copy of the edit is used", async () => {
   const world = simulatedWorld(1);
   const manifest = await open(world);
   await addTables(world, manifest, 6);
@@ -190,7 +190,7 @@ Deno.test("FAULTS 47: a manifest of a newer format is refused, and no file is ch
   assertEquals(world.disk.snapshot(), before);
 });
 
-Deno.test("version: one edit with the whole version gives the same version as all edits before it", () => {
+Deno.test("manifest: one edit that contains the whole state has the same result as all edits before it", () => {
   const step = fc.record({ level: fc.nat(2), drop: fc.option(fc.nat(6)), remove: fc.option(fc.nat(20)) });
   fc.assert(fc.property(fc.array(step, { maxLength: 40, size: "max" }), (steps) => {
     let version = new Version(firstEdit({ serial: 1, bytes: new Uint8Array(16) }), null);
@@ -210,7 +210,7 @@ Deno.test("version: one edit with the whole version gives the same version as al
   }));
 });
 
-Deno.test("manifest: if the removal of old edits cannot be made durable, new edits are refused (989006663)", async () => {
+Deno.test("manifest: if the removal of old edits cannot be made durable, new edits are refused (seed 989006663)", async () => {
   const world = simulatedWorld(1);
   const manifest = await open(world, 1);
   let isRemoved = false;

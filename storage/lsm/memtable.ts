@@ -1,16 +1,16 @@
 /**
  * A memtable has the newest changes of a store in memory, including removals, until they are flushed to a table.
  *
- * LevelDB keeps its memtable sorted all the time, in a skip list. Here a memtable is a hash table, as in the other
- * engines. Its keys are sorted only for a scan of their partition, and before the memtable is flushed. So a write takes
- * one look-up (0.4 us) instead of some twenty comparisons of keys all over memory.
+ * LevelDB keeps its memtable sorted in a skip list. Here a memtable is a hash table, and its keys are sorted only for a
+ * scan or a flush. So a write takes one look-up (0.4 us) instead of some twenty comparisons of keys all over memory.
  *
  * @module
  */
 
 import type { Change } from "../engine.ts";
 import { LARGE_BYTES } from "../keys/arena.ts";
-import { KeyIndex, type Stretch } from "../keys/key_index.ts";
+import { KeyIndex } from "../keys/key_index.ts";
+import type { Stretch } from "../keys/key_order.ts";
 import { hashKey } from "../keys/key_table.ts";
 import { type Cursor, REMOVED } from "./cursor.ts";
 import { PARTITION_BYTES, TABLE_KEY_BYTES } from "./table_key.ts";
@@ -23,11 +23,10 @@ const ENTRY_BYTES = 48;
 
 /** Maps the keys of all partitions to their records. Removed keys stay in the memtable, and are marked as removed. */
 export class Memtable {
-  /** Partitions that were dropped while this memtable took writes. Their older records are hidden. */
+  /** Partitions dropped while this memtable took writes. Their records in older memtables and tables are hidden. */
   readonly drops: Set<number> = new Set();
   /** Memory that all changes have taken, including records that were overwritten later. */
   writtenBytes = 0;
-  /** Number of keys that have a record. */
   keys = 0;
   /** Size of all keys that have a record, and of their records. */
   liveBytes = 0;
@@ -35,7 +34,7 @@ export class Memtable {
   /** Maps each partition to the number of its keys that are marked as removed. */
   readonly #removed = new Map<number, number>();
 
-  /** @param age see `version.ts` @param walFrom the first segment of the log that has changes of this memtable */
+  /** @param age greater for newer memtables (`version.ts`) @param walFrom the first log segment with its changes */
   constructor(readonly age: number, readonly walFrom: number) {}
 
   get isEmpty(): boolean {
@@ -51,7 +50,7 @@ export class Memtable {
       this.#count(entry, -1);
       index.arena.replace(entry, record ?? NOTHING);
     }
-    index.arena.segment[entry] = record === null ? IS_REMOVED : 0;
+    index.arena.setSegment(entry, record === null ? IS_REMOVED : 0);
     this.#count(entry, 1);
     this.writtenBytes += key.length + (record?.length ?? 0) + ENTRY_BYTES;
   }
@@ -63,11 +62,11 @@ export class Memtable {
     this.writtenBytes += ENTRY_BYTES;
   }
 
-  /** Returns null if the key was removed, and undefined if the memtable knows nothing of it. */
+  /** Returns null if the key was removed, and undefined if the memtable does not know the key. */
   get(partition: number, hash: number, key: Uint8Array): Uint8Array | null | undefined {
     const entry = this.#index.find(partition, hash, key);
     if (entry >= 0) {
-      return this.#index.arena.segment[entry] === IS_REMOVED ? null : this.#index.arena.record(entry);
+      return this.#index.arena.segment(entry) === IS_REMOVED ? null : this.#index.arena.record(entry);
     }
     return this.drops.has(partition) ? null : undefined;
   }
@@ -82,15 +81,11 @@ export class Memtable {
     return this.#index.count(partition) - this.removed(partition);
   }
 
-  /** Number of the partition's keys that are marked as removed. */
   removed(partition: number): number {
     return this.#removed.get(partition) ?? 0;
   }
 
-  /**
-   * `partitions` must be in ascending order. The cursor reads only keys greater than `after` in the first of them. Do
-   * not write to the memtable while the cursor is used.
-   */
+  /** Reads the entries of the sorted `partitions` after the key `after`. Do not change the memtable meanwhile. */
   cursor(partitions: readonly number[] = this.partitions(), after?: Uint8Array): Cursor {
     return new MemtableCursor(this.age, this.#index, partitions, after);
   }
@@ -103,8 +98,8 @@ export class Memtable {
   /** Add an entry to the totals if `by` is 1. Subtract the entry if `by` is -1. */
   #count(entry: number, by: number): void {
     const { arena } = this.#index;
-    if (arena.segment[entry] === IS_REMOVED) {
-      const partition = arena.partition[entry]!;
+    if (arena.segment(entry) === IS_REMOVED) {
+      const partition = arena.partition(entry);
       this.#removed.set(partition, this.removed(partition) + by);
     } else {
       this.keys += by;
@@ -122,17 +117,12 @@ class MemtableCursor implements Cursor {
   recordBytes = 0;
   readonly #index: KeyIndex;
   readonly #partitions: readonly number[];
-  /** Index in `#partitions`. */
+  /** The index in `#partitions` of the partition that is read next. */
   #next = 0;
   #stretch: Stretch;
   #at: number;
 
-  constructor(
-    readonly age: number,
-    index: KeyIndex,
-    partitions: readonly number[],
-    after: Uint8Array | undefined,
-  ) {
+  constructor(readonly age: number, index: KeyIndex, partitions: readonly number[], after?: Uint8Array) {
     this.#index = index;
     this.#partitions = partitions;
     this.#stretch = index.ordered(partitions[this.#next++] ?? 0, after);
@@ -155,7 +145,7 @@ class MemtableCursor implements Cursor {
     const bytes = arena.bytes(entry);
     const keyAt = arena.keyAt(entry);
     const { key } = this;
-    const partition = arena.partition[entry]!;
+    const partition = arena.partition(entry);
     const length = arena.keyBytes(entry);
     key[0] = partition >>> 8;
     key[1] = partition;
@@ -164,6 +154,6 @@ class MemtableCursor implements Cursor {
     const isLarge = arena.recordBytes(entry) >= LARGE_BYTES;
     this.bytes = isLarge ? arena.record(entry) : bytes;
     this.recordAt = isLarge ? 0 : keyAt + length;
-    this.recordBytes = arena.segment[entry] === IS_REMOVED ? REMOVED : arena.recordBytes(entry);
+    this.recordBytes = arena.segment(entry) === IS_REMOVED ? REMOVED : arena.recordBytes(entry);
   }
 }

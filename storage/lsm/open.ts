@@ -1,9 +1,7 @@
 /**
- * Opens a store: first the manifest, then the log. After that, damage is repaired. The log has the same records as the
- * journal of the memory engine, but its record of the store's id also has a serial number.
- *
- * Everything is checked before anything is changed. So a store that was written by a newer release, or that has missing
- * files, stays as it was. The lock of the manifest keeps other processes out from the beginning.
+ * Opens a store: first the manifest, then the log. After that, damage is repaired. Everything is checked before
+ * anything is changed. So a store that was written by a newer release, or that has missing files, stays as it was. The
+ * lock of the manifest keeps other processes out from the beginning.
  *
  * @module
  */
@@ -27,7 +25,7 @@ import { readFooter, tablePath } from "./table.ts";
 import { Tree, walDirectory } from "./tree.ts";
 import { firstEdit, type StoreId, type TableMeta, type Version } from "./version.ts";
 
-/** Returns the state of the store, and the damage that was cut out, skipped or repaired. */
+/** Open a store. Returns its state, and the damage that was removed, skipped or repaired. */
 export async function openTree(given: LsmOptions): Promise<{ tree: Tree; damage: readonly Damage[] }> {
   const options = { ...DEFAULTS, ...given };
   const { disk, directory, random } = options;
@@ -48,16 +46,12 @@ export async function openTree(given: LsmOptions): Promise<{ tree: Tree; damage:
     const replay = (record: JournalRecord) => {
       const { type, payload, segment } = record;
       last.segment = segment;
-      if (segment < walFrom) return true; // the tables have the changes of this record
+      if (segment < walFrom) return true; // the tables already have the changes of this record
       if (type === STORE_ID_RECORD && payload.length === 4 + STORE_ID_BYTES) {
         last.storeId = { serial: u32At(payload, 0), bytes: payload.slice(4) };
         return true;
       }
-      return replayRecord(
-        record,
-        (change) => memtable.apply(change),
-        (partition) => memtable.drop(partition),
-      );
+      return replayRecord(record, memtable);
     };
     const lossRecord = () => {
       const { serial, bytes } = newId(storeId.serial + 1);
@@ -81,12 +75,7 @@ export async function openTree(given: LsmOptions): Promise<{ tree: Tree; damage:
   }
 }
 
-/**
- * Check the log and the tables of a version, before anything is changed. Returns the damage of each table that cannot
- * be read at all.
- *
- * @throws {EngineError} `newer`; `corrupt` when edits or parts of the log are missing; `io`
- */
+/** Returns the damage of each table that cannot be read at all. Throws if the store must not be opened. */
 function inspect(disk: Disk, directory: string, version: Version | null): Map<number, Damage> {
   const wal = walDirectory(directory);
   const segments = disk.exists(wal) ? listSegments(disk, wal).numbers : [];
@@ -101,8 +90,7 @@ function inspect(disk: Disk, directory: string, version: Version | null): Map<nu
     if (header) checkFormat(file.path, header.version, JOURNAL_VERSION);
   }
   const { walFrom, nextFile } = version.edit;
-  // The log must have the segment `walFrom`. This segment is removed only after a later edit has set a higher
-  // `walFrom`. So if the segment is missing, either this later edit or a part of the log was lost.
+  // The log segment `walFrom` may have changes that no table has. If it is missing, a part of the store was lost.
   if (walFrom > 0 && (segments[0] ?? Infinity) > walFrom) {
     throw missing(directory, `segment ${walFrom} of its log, or a part of its manifest`);
   }
@@ -111,9 +99,8 @@ function inspect(disk: Disk, directory: string, version: Version | null): Map<nu
     const detail = faultOf(disk, path, table);
     if (detail !== null) lost.set(table.number, { kind: "corrupt", path, offset: 0, detail });
   }
-  // A table is removed only after an edit has replaced it. So if a table is missing, such an edit may have been lost.
-  // The numbers of the other tables show this: a table with the number `nextFile` or a higher one is newer than this
-  // version.
+  // A table's file is removed only when the manifest no longer names it. So if a file is missing, the end of the
+  // manifest may have been lost. Then the directory has newer tables, with numbers from `nextFile` on.
   const hasMissing = [...lost.values()].some(({ path }) => !disk.exists(path));
   if (hasMissing && listTables(disk, directory).some((number) => number >= nextFile)) {
     throw missing(directory, "tables, or a part of its manifest");
@@ -149,10 +136,7 @@ function faultOf(disk: Disk, path: string, { number, seed, sizeBytes }: TableMet
   }
 }
 
-/**
- * Replace damaged tables by what can still be read of them. If data is lost, the store gets a new id. `ofWal` is the
- * last id in the log. It counts if it is newer than the id in the manifest.
- */
+/** Rebuild damaged tables. If data is lost, the store gets a new id. `ofWal` is the last store id in the log. */
 async function repair(
   tree: Tree,
   lost: ReadonlyMap<number, Damage>,
@@ -160,21 +144,21 @@ async function repair(
   newId: (serial: number) => StoreId,
 ): Promise<readonly Damage[]> {
   const { storeId, walFrom } = tree.version.edit;
-  const { added, removed, damage } = await salvage(tree, () => Promise.resolve(), lost); // nothing else runs yet
+  const { added, removed, damage } = await salvage(tree, () => Promise.resolve(), lost); // without pauses
   for (const one of damage) tree.options.log.error("a table is damaged; the rest of it is kept", { ...one });
   quarantine(tree, removed);
   let newest = ofWal !== null && ofWal.serial > storeId.serial ? ofWal : storeId;
   if (damage.some(({ kind }) => kind === "corrupt")) newest = newId(newest.serial + 1);
   if (removed.length > 0 || newest !== storeId || walFrom === 0) {
-    await tree.commit({ added, removed, storeId: newest, walFrom: Math.max(1, walFrom) }); // there is a log now
+    await tree.commit({ added, removed, storeId: newest, walFrom: Math.max(1, walFrom) }); // 0 means no log
   }
   return damage;
 }
 
 /**
- * Append empty records until the log has reached segment `number`. After a crash, the last record may be in an earlier
- * segment. Earlier segments are ignored and then removed, so new records must not go there. And the log must keep a
- * record, because an empty log would look like damage.
+ * Append empty records until the log has reached segment `number`. All segments before it are ignored and then removed,
+ * so no new record may go there. But after a crash, the log may end before segment `number`. The empty records also
+ * keep the log from becoming empty, which would look like damage.
  */
 async function reachSegment(wal: Journal, lastSegment: number, number: number): Promise<void> {
   if (lastSegment >= number) return;

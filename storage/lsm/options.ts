@@ -11,7 +11,7 @@ const KIB = 1024;
 const MIB = 1024 * KIB;
 
 export const DEFAULTS = {
-  /** A memtable is flushed when this many bytes, or a quarter of a million small objects, have been written to it. */
+  /** A memtable is flushed when the changes written to it have taken this much memory. */
   memtableBytes: 32 * MIB,
   /** Writes fail with `overloaded` when full memtables of this total size wait to be flushed. */
   waitingBytes: 128 * MIB,
@@ -20,21 +20,20 @@ export const DEFAULTS = {
   /** Size of the tables that compaction writes. A compaction has to rewrite at least one whole table. */
   tableBytes: 8 * MIB,
   /**
-   * Size limit of level 1. The limit of each deeper level is ten times as high as that of the level before it. By
-   * default, a full level 1 is as large as four memtables, and so is level 0 when it is compacted. So for each byte
-   * that moves to level 1, about one byte of level 1 is written again.
+   * Size limit of level 1. The limit of each deeper level is ten times as high. The default is the size of level 0 when
+   * it has `level0Tables` tables. So merging level 0 into level 1 rewrites about one old byte for each new byte.
    */
   levelBytes: 128 * MIB,
   /** Level 0 is compacted when it has this many tables. A read has to check each of them. */
   level0Tables: 4,
-  /** Writes fail with `overloaded` when level 0 has this many tables. Then hundreds of MiB wait to be compacted. */
+  /** Writes fail with `overloaded` when level 0 has this many tables, because compaction is too far behind. */
   level0MaxTables: 20,
   cacheBytes: 32 * MIB,
   /** At most this many tables stay open, with their file, index and filter. Each takes some 100 KiB of memory. */
   openTables: 512,
   /** The first level with compressed tables. Decompressing a block takes ten times as long as reading it. */
   compressFrom: 3,
-  /** The manifest is rewritten when it exceeds this size, and four times its size after the last rewrite. */
+  /** The manifest is rewritten when it exceeds both this size and four times its size after the last rewrite. */
   manifestBytes: 128 * KIB,
   /** Background work pauses after processing this many bytes, which takes about a millisecond. */
   sliceBytes: 128 * KIB,

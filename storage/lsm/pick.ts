@@ -3,13 +3,11 @@
  *
  * Level 0 has to be compacted when it has a certain number of tables, and each other level when it exceeds its size
  * limit. The fullest level comes first. All tables of level 0 are compacted together, because each of them may have any
- * key. In another level one table is compacted at a time. The next compaction of that level takes the table after it,
- * so that all keys get their turn (LevelDB's `doc/impl.md`). A table that overlaps no table of the next level is moved
- * there without being read.
+ * key. In each other level, one table is compacted at a time, and the next compaction takes the table after it
+ * (LevelDB's `doc/impl.md`). A table that overlaps no table of the next level is moved there without being read.
  *
- * Damaged tables are never compacted, so newer tables cannot be merged past them. Then level 0 would get more and more
- * tables: reads would have to look into all of them, and in the end writes would be refused. So in this case the
- * youngest tables of level 0 are merged with each other.
+ * Damaged tables are never compacted, so newer tables cannot be merged past them. Level 0 would get more and more
+ * tables, and in the end writes would be refused. So then the youngest tables of level 0 are merged with each other.
  *
  * @module
  */
@@ -30,7 +28,6 @@ export interface Job {
   readonly tables: readonly TableMeta[];
   /** The tables of the level `into` that overlap `tables`. */
   readonly below: readonly TableMeta[];
-  /** The level that gets the new tables. */
   readonly into: number;
   /** Whether the job moves its only table to the level `into` without rewriting it. */
   readonly isMove: boolean;
@@ -44,19 +41,15 @@ export function levelLimit(level: number, { levelBytes }: LsmSettings): number {
   return levelBytes * RATIO ** (level - 1);
 }
 
-/** How full a level is. If the result is 1 or more, the level has to be compacted. The last level has no limit. */
+/** How full a level is: from 1 on, it has to be compacted. The last level has no size limit, so the result is 0. */
 function scoreOf(version: Version, level: number, settings: LsmSettings): number {
   if (level === LEVELS - 1) return 0;
   if (level === 0) return version.levels[0]!.length / settings.level0Tables;
   return version.levelBytes(level) / levelLimit(level, settings);
 }
 
-/** Choose the next job; null if there is none. `lastKeys` has the last key that was compacted in each level. */
-export function pickJob(
-  version: Version,
-  settings: LsmSettings,
-  lastKeys: readonly Uint8Array[],
-): Job | null {
+/** Choose the next job; null if there is none. `after` has the last key that was compacted in each level. */
+export function pickJob(version: Version, settings: LsmSettings, after: readonly Uint8Array[]): Job | null {
   const due = version.levels
     .map((_, level) => ({ level, score: scoreOf(version, level, settings) }))
     .filter(({ score }) => score >= 1)
@@ -64,13 +57,12 @@ export function pickJob(
   for (const { level } of due) {
     const job = level === 0
       ? jobOfLevel0(version) ?? gathered(version, settings)
-      : jobOfLevel(version, level, lastKeys[level]);
+      : jobOfLevel(version, level, after[level]);
     if (job !== null) return job;
   }
   return null;
 }
 
-/** Estimates how many bytes wait to be compacted. */
 export function debtBytes(version: Version, settings: LsmSettings): number {
   let debt = version.levels[0]!.length < settings.level0Tables ? 0 : version.levelBytes(0);
   for (let level = 1; level < LEVELS - 1; level++) {
@@ -80,8 +72,8 @@ export function debtBytes(version: Version, settings: LsmSettings): number {
 }
 
 /**
- * Choose the next job when the whole store is compacted. Null if all tables up to the age `before` are in the deepest
- * level, without removals and hidden entries.
+ * Choose the next step of compacting the whole store. Null if nothing is left to do: all tables with an `age` up to
+ * `before` are in the deepest level, without removals and entries of dropped partitions.
  */
 export function pickFully(version: Version, settings: LsmSettings, before: number): Job | null {
   const deepest = Math.max(1, version.levels.findLastIndex((tables) => tables.length > 0));
@@ -98,12 +90,12 @@ export function pickFully(version: Version, settings: LsmSettings, before: numbe
   return table ? { level: deepest, tables: [table], below: [], into: deepest, isMove: false } : null;
 }
 
-/** Whether a table of the deepest level has entries that are not needed. */
+/** Whether a table of the deepest level has entries of removed keys or dropped partitions. */
 function hasDead(version: Version, { contents, age }: TableMeta): boolean {
   return contents.some(({ partition, removed }) => removed > 0 || age <= version.lineOf(partition));
 }
 
-/** Compacts the tables of level 0 that are older than all damaged ones of the level. Null if there are none. */
+/** Returns a job for the tables of level 0 that are older than all damaged ones of the level. Null if there is none. */
 function jobOfLevel0(version: Version): Job | null {
   const level = version.levels[0]!;
   const tables = level.slice(level.findLastIndex(({ number }) => version.damaged.has(number)) + 1);
@@ -118,8 +110,8 @@ function jobOfLevel0(version: Version): Job | null {
 }
 
 /**
- * Merges the youngest tables of level 0 into one table, when damaged tables keep them from being compacted into level
- * 1. The oldest of them must not be larger than the others together. So no entry is rewritten too often.
+ * Merges the youngest tables of level 0 into one table, when damaged tables prevent a merge into level 1. The oldest of
+ * the merged tables must not be larger than the others together, so that no entry is rewritten too often.
  */
 function gathered(version: Version, { level0Tables }: LsmSettings): Job | null {
   const level = version.levels[0]!;
@@ -134,7 +126,7 @@ function gathered(version: Version, { level0Tables }: LsmSettings): Job | null {
   return { level: 0, tables: level.slice(0, count), below: [], into: 0, isMove: false };
 }
 
-/** A job for the first table after `lastKey` that can be compacted. After the last table, the first one follows. */
+/** Returns a job for the next table after `lastKey` that can be compacted. After the last table comes the first one. */
 function jobOfLevel(version: Version, level: number, lastKey: Uint8Array | undefined): Job | null {
   const tables = version.levels[level]!;
   const from = lastKey ? tables.findIndex(({ first }) => compareBytes(first, lastKey) > 0) : 0;
@@ -145,7 +137,7 @@ function jobOfLevel(version: Version, level: number, lastKey: Uint8Array | undef
   return null;
 }
 
-/** Merges these tables into the next level. Returns null if one of the tables to merge is damaged. */
+/** Returns the job that merges these tables into the next level. Null if one of the tables to merge is damaged. */
 function job(version: Version, level: number, tables: readonly TableMeta[]): Job | null {
   const first = tables.map((table) => table.first).reduce((a, b) => compareBytes(a, b) <= 0 ? a : b);
   const last = tables.map((table) => table.last).reduce((a, b) => compareBytes(a, b) >= 0 ? a : b);

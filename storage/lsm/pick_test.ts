@@ -93,7 +93,7 @@ const flushes = fc.array(
   { maxLength: 40, size: "max" },
 );
 
-Deno.test("pick: compactions keep younger entries in higher levels than older ones, and come to an end", () => {
+Deno.test("pick: no compaction moves a newer entry of a key to a deeper level than an older one, and compactions come to an end", () => {
   fc.assert(fc.property(flushes, (flushes) => {
     const store = new Store();
     const lastKeys: Uint8Array[] = Array.from({ length: LEVELS }, () => new Uint8Array(0));
@@ -149,7 +149,7 @@ Deno.test("FAULTS 40: while a damaged table blocks compaction, level 0 is merged
   assert(most < SETTINGS.level0Tables + Math.log2(flushes), `${most} tables`);
 });
 
-Deno.test("pick: a full compaction leaves one level without removals", () => {
+Deno.test("pick: a full compaction puts all data into one level, and drops the records of removals", () => {
   fc.assert(fc.property(flushes, (flushes) => {
     const store = new Store();
     for (const { from, length, removed, damage } of flushes) {

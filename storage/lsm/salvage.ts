@@ -2,11 +2,10 @@
  * Replaces damaged tables. Everything that can still be read of a damaged table is written to a new one. The damaged
  * file is kept under another name.
  *
- * The records that cannot be read are then lost, and reads return older records of the same keys. So the owner of the
- * store must learn of the loss:
+ * The other records are lost, and reads return older records of the same keys. So the owner of the store must be told:
  *
- * - When a store is opened, the edit that replaces the tables also gives the store a new id. The owner remembers the
- *   old id, so it notices the loss.
+ * - When a store is opened, the tables are replaced, and the store gets a new id in the same step. The owner remembers
+ *   the old id, so it notices the loss.
  * - When a store is in use, `Engine.mend` tells the owner which partitions will lose records. The tables are replaced
  *   only after the owner has saved this. Until then, reading a key fails if it may be in the damaged part of a table.
  *
@@ -26,7 +25,7 @@ export interface Salvaged extends Pick<Edit, "added" | "removed"> {
   readonly damage: readonly Damage[];
 }
 
-/** Write new tables. `lost` has the damaged tables of which nothing can be read. */
+/** Write all readable records of damaged tables to new tables. `lost` has the tables that cannot be read at all. */
 export async function salvage(
   tree: Tree,
   turn: Turn,
@@ -48,8 +47,8 @@ export async function salvage(
       const rest = new TableCursor([meta], { open: () => table, aheadBytes: READ_AHEAD_BYTES, onHole });
       const run = { merge: new Merge([rest]), keeps: () => true, age, level, tableBytes: Infinity };
       added.push(...await writeTables(tree, run, turn));
-      // If all blocks could be read, only the filter or the index was damaged, or an earlier read had failed by chance.
-      const detail = "damage was found in it earlier; it is written again";
+      // If all keys can be read, only the filter or the index was damaged, or an earlier read had failed by chance.
+      const detail = "damage was found in this table earlier; all its records were saved";
       damage.push(...holes.length > 0 ? holes : [{ kind: "rebuilt", path, offset: 0, detail } as const]);
       removed.push(number);
     }

@@ -1,10 +1,9 @@
 /**
  * Reads single keys of a table. `table_cursor.ts` reads all entries in order.
  *
- * The index and the filter are read when they are first needed. Everything that is read is verified. If bytes fail
- * their checksum, they are read again before they count as damage, as in a journal (`journal/reader.ts`). A table can
- * be read without its filter, and a damaged index is built again from the blocks. But if a data block is damaged,
- * reading a key that may be in this block fails.
+ * The index and the filter are read when they are first needed. Bytes that fail their checksum are read again before
+ * they count as damage, as in a journal (`journal/reader.ts`). A table can be read without its filter, and a damaged
+ * index is built again from the blocks. But if a data block is damaged, reading a key that may be in this block fails.
  *
  * @module
  */
@@ -24,7 +23,7 @@ import {
   type Footer,
   FOOTER_BYTES,
   FRAME_HEADER_BYTES,
-  frameVerifies,
+  isIntact,
 } from "./format.ts";
 import { BlockIndex, boundBetween, IndexBuilder } from "./index.ts";
 import type { Tables } from "./tables.ts";
@@ -40,10 +39,7 @@ export function tablePath(directory: string, number: number): string {
   return `${directory}/${String(number).padStart(10, "0")}.sst`;
 }
 
-/**
- * Read the footer of a table, whose file has `sizeBytes` bytes. The result may be null or have another `seed`, so the
- * caller has to check it. But first the footer is read again, up to {@link READ_TRIES} times in all.
- */
+/** Read a table's footer; null if both copies are damaged. With another seed than `seed`, it is of another table. */
 export function readFooter(
   read: (into: Uint8Array, offset: number) => number,
   sizeBytes: number,
@@ -82,10 +78,9 @@ export class Table {
       if (typeof alone !== "number") return recordIn(alone, 0, alone.length, key, keyBytes, false);
       slot = alone;
     }
-    return recordIn(cache.bytes(slot), cache.from(slot), cache.to(slot), key, keyBytes, true);
+    return recordIn(cache.bytes(slot), cache.from[slot]!, cache.to[slot]!, key, keyBytes, true);
   }
 
-  /** @throws {EngineError} `corrupt`, `io` */
   get index(): BlockIndex {
     return this.#index ??= this.#loadIndex();
   }
@@ -103,11 +98,9 @@ export class Table {
     }
   }
 
-  /**
-   * Verify and decompress the frame in `bytes`, which is at `offset` in the file. If it is damaged, it is read again.
-   */
+  /** Verify and decompress the frame at `bytes[at]`. If it is damaged, read it again from `offset` in the file. */
   contentOf(bytes: Uint8Array, at: number, sizeBytes: number, offset: number): Uint8Array {
-    for (let tries = 1; !frameVerifies(bytes, at, at + sizeBytes, this.meta.seed, offset); tries++) {
+    for (let tries = 1; !isIntact(bytes, at, at + sizeBytes, this.meta.seed, offset); tries++) {
       if (tries >= READ_TRIES) throw this.damage(offset, "a block fails its checksum");
       this.read(bytes.subarray(at, at + sizeBytes), offset);
     }
@@ -128,7 +121,7 @@ export class Table {
   /** Report damage to the owner of the table. Returns an error for the caller to throw. */
   damage(offset: number, detail: string): EngineError {
     this.#owner.onDamage(this.meta, offset, detail);
-    return new EngineError("corrupt", `${this.path} is damaged at ${offset}: ${detail}`);
+    return new EngineError("corrupt", `${this.path} is damaged at offset ${offset}: ${detail}`);
   }
 
   /** The offset in the file at which the data blocks end. @throws {EngineError} `corrupt`, `io` */
@@ -161,15 +154,14 @@ export class Table {
     if (this.#footer !== null) return this.#footer;
     const { seed, sizeBytes } = this.meta;
     const footer = readFooter((into, offset) => this.read(into, offset), sizeBytes, seed);
-    // A footer with another seed belongs to another table. With its offsets, reads could miss keys.
+    // A footer with another seed belongs to another table. Its offsets do not fit this table.
     if (footer?.seed !== seed) throw this.damage(sizeBytes - FOOTER_BYTES, "the footer is damaged");
     return this.#footer = footer;
   }
 
   #loadFilter(): Uint8Array | null {
     const { filterAt, indexAt } = this.#readFooter();
-    this.#filter = this.#accessory(filterAt, indexAt);
-    return this.#filter;
+    return this.#filter = this.#accessory(filterAt, indexAt);
   }
 
   #loadIndex(): BlockIndex {
@@ -178,9 +170,7 @@ export class Table {
     return new BlockIndex(content ?? this.#rebuildIndex(filterAt));
   }
 
-  /**
-   * Build the index again when it is damaged: each frame has its length, so the blocks can be read one after the other.
-   */
+  /** Build a damaged index again. The header of each frame has its length, so the blocks can be read in order. */
   #rebuildIndex(dataEnd: number): Uint8Array {
     const index = new IndexBuilder();
     const walker = new BlockWalker();
@@ -190,7 +180,7 @@ export class Table {
       this.read(header, offset);
       const sizeBytes = FRAME_HEADER_BYTES + contentBytesAt(header, 0);
       if (offset + sizeBytes > dataEnd) {
-        throw this.damage(offset, "the index is lost, and a block has no end");
+        throw this.damage(offset, "the index is damaged, and so is the length of a block");
       }
       const content = this.contentAt(offset, sizeBytes);
       walker.enter(content, 0, content.length);
@@ -229,14 +219,14 @@ export class Table {
     try {
       this.read(bytes, offset); // fills the whole slot; creating a shorter view would take longer
       const content = this.contentOf(bytes, 0, sizeBytes, offset);
-      if (content.buffer === bytes.buffer) cache.filled(slot, FRAME_HEADER_BYTES, sizeBytes);
-      else if (content.length <= cache.slotBytes) {
-        bytes.set(content);
-        cache.filled(slot, 0, content.length);
-      } else {
+      const isCompressed = content.buffer !== bytes.buffer;
+      if (isCompressed && content.length > cache.slotBytes) {
         cache.forget(slot);
         return content;
       }
+      if (isCompressed) bytes.set(content);
+      cache.from[slot] = isCompressed ? 0 : FRAME_HEADER_BYTES;
+      cache.to[slot] = isCompressed ? content.length : sizeBytes;
       return slot;
     } catch (error) {
       cache.forget(slot);
@@ -245,7 +235,7 @@ export class Table {
   }
 }
 
-/** Look up a key in a block, as in `Table.get`. If `copies` is false, the record may be a view of the block. */
+/** Look up a key in a block, as in `Table.get`. If `copies` is false, the record may share memory with the block. */
 function recordIn(
   bytes: Uint8Array,
   from: number,

@@ -1,5 +1,5 @@
 /**
- * A table key is a key as tables and the memtable have it: the number of its partition in two bytes, and then the key.
+ * A table key identifies a key in the whole store. It has the number of the partition in two bytes, and then the key.
  * So sorting by byte order sorts by partition first, and then by key.
  *
  * @module
@@ -24,13 +24,7 @@ export function partitionOf(stored: Uint8Array): number {
 }
 
 /** Compare two keys, like a comparator for `sort`. The key `a` begins at the offset `aFrom`, and `b` at 0. */
-export function compareKeys(
-  a: Uint8Array,
-  aBytes: number,
-  b: Uint8Array,
-  bBytes: number,
-  aFrom = 0,
-): number {
+export function compareKeys(a: Uint8Array, aBytes: number, b: Uint8Array, bBytes: number, aFrom = 0): number {
   const shorter = aBytes < bBytes ? aBytes : bBytes;
   for (let i = 0; i < shorter; i++) {
     const difference = a[aFrom + i]! - b[i]!;

@@ -6,7 +6,7 @@ import { hashKey } from "../keys/key_table.ts";
 import type { SimulatedWorld } from "../testing/worlds.ts";
 import { filterHash } from "./bloom.ts";
 import { type Cursor, REMOVED } from "./cursor.ts";
-import { compressionAt, FRAME, FRAME_HEADER_BYTES, sealFrame } from "./format.ts";
+import { compressionAt, sealFrame } from "./format.ts";
 import { PARTITION_BYTES, writeTableKey } from "./table_key.ts";
 import { type Table, tablePath } from "./table.ts";
 import { TableCursor } from "./table_cursor.ts";
@@ -221,12 +221,7 @@ Deno.test("FAULTS 42: a block from another place or another table is reported as
   // With a checksum for its new offset, the copied block passes. So only the offset in the checksum had revealed the
   // copy.
   const moved = copyBytes(world, 1, a!.offset, 1, b!.offset, b!.sizeBytes);
-  sealFrame(moved, 0, moved.length - FRAME_HEADER_BYTES, {
-    seed: meta.seed,
-    offset: b!.offset,
-    kind: FRAME.data,
-    compression: 0,
-  });
+  sealFrame(moved, meta.seed, b!.offset);
   const { disk } = world.place();
   disk.open(tablePath(DIRECTORY, 1), { write: true }).write(moved, b!.offset);
   assertEquals(verifies(open()), true);

@@ -14,10 +14,10 @@ import { buildFilter, filterHash } from "./bloom.ts";
 import { type Cursor, REMOVED } from "./cursor.ts";
 import { COMPRESSION, encodeFooter, FRAME, FRAME_HEADER_BYTES, sealFrame } from "./format.ts";
 import { boundBetween, IndexBuilder } from "./index.ts";
-import { PARTITION_BYTES, partitionOf, TABLE_KEY_BYTES } from "./table_key.ts";
+import { PARTITION_BYTES, partitionOf } from "./table_key.ts";
 import type { TableMeta } from "./version.ts";
 
-/** Frames are collected in memory up to this size, and then written with one call. */
+/** The encoded parts of a table are collected in memory up to this size, and then written with one call. */
 const WRITE_BYTES = 256 * 1024;
 /** A block is stored compressed only if compression saves at least this fraction of its size. */
 const WORTHWHILE = 1 / 8;
@@ -31,21 +31,18 @@ export interface TableOptions {
   readonly compress: boolean;
 }
 
-/** Writes a table to an empty file. */
 export class TableWriter {
   readonly #options: TableOptions;
   readonly #block = new BlockBuilder();
   readonly #index = new IndexBuilder();
   readonly #hashes: number[] = [];
-  /** Frames that are not written to the file yet. */
+  /** Encoded parts of the table that are not written to the file yet. */
   readonly #pending = new ByteWriter(8 * 1024);
   #writtenBytes = 0;
   #first: Uint8Array | null = null;
-  readonly #last = new Uint8Array(TABLE_KEY_BYTES);
-  #lastBytes = 0;
-  /** The bound of the current block (see `index.ts`). */
+  /** The bound of the current block: a prefix of a key, by which the index finds this block (see `index.ts`). */
   #bound: Uint8Array = new Uint8Array(0);
-  /** The `Contents` of each partition so far. */
+  /** Describes the entries of each partition that were added so far; see `Contents`. */
   readonly #contents: { partition: number; entries: number; removed: number; sizeBytes: number }[] = [];
 
   /** @param file an empty file, open for writing; the caller has to sync and close it */
@@ -64,12 +61,10 @@ export class TableWriter {
     const longest = this.#block.sizeBytes + BlockBuilder.entryBytes(keyBytes, length);
     if (this.#block.entries > 0 && longest > this.#options.blockBytes) {
       this.#endBlock();
-      this.#bound = boundBetween(this.#last, this.#lastBytes, key, keyBytes);
+      this.#bound = boundBetween(this.#block.lastKey, this.#block.lastKeyBytes, key, keyBytes);
     }
     this.#block.add(key, keyBytes, bytes, recordAt, recordBytes);
     this.#first ??= key.slice(0, keyBytes);
-    for (let i = 0; i < keyBytes; i++) this.#last[i] = key[i]!;
-    this.#lastBytes = keyBytes;
 
     const partition = partitionOf(key);
     this.#hashes.push(filterHash(partition, hashKey(key, PARTITION_BYTES, keyBytes)));
@@ -98,7 +93,7 @@ export class TableWriter {
       age,
       sizeBytes: this.#writtenBytes,
       first: this.#first!,
-      last: this.#last.slice(0, this.#lastBytes),
+      last: this.#block.lastKey.slice(0, this.#block.lastKeyBytes),
       contents: this.#contents,
     };
   }
@@ -112,15 +107,18 @@ export class TableWriter {
     this.#index.add(at, FRAME_HEADER_BYTES + content.length, this.#bound);
   }
 
-  /** Add a frame with this content. Returns the offset in the file at which the frame begins. */
+  /** Add a frame: a header with a checksum, and then `content`. Returns the offset of the frame in the file. */
   #frame(kind: number, compression: number, content: Uint8Array): number {
     const pending = this.#pending;
     if (pending.length + FRAME_HEADER_BYTES + content.length > WRITE_BYTES) this.#write();
     const at = pending.length;
     const offset = this.#writtenBytes + at;
-    pending.bytes(EMPTY_HEADER);
+    pending.u32(0); // the checksum, which `sealFrame` sets
+    pending.u32(content.length);
+    pending.u8(kind);
+    pending.u8(compression);
     pending.bytes(content);
-    sealFrame(pending.result, at, content.length, { seed: this.#options.seed, offset, kind, compression });
+    sealFrame(pending.result.subarray(at), this.#options.seed, offset);
     return offset;
   }
 
@@ -129,6 +127,3 @@ export class TableWriter {
     this.#pending.clear();
   }
 }
-
-/** Reserves the space for the header of a frame, until `sealFrame` writes the header. */
-const EMPTY_HEADER = new Uint8Array(FRAME_HEADER_BYTES);

@@ -4,7 +4,7 @@ import { Tables } from "./tables.ts";
 
 const NO_BYTES = new Uint8Array(0);
 
-Deno.test("lsm: tables that are in use stay open, and at the limit another one is closed", () => {
+Deno.test("lsm: at the limit of open tables, the least recently used one is closed", () => {
   const tables = new Tables({
     ...simulatedWorld(1).place(),
     openTables: 2,

@@ -1,7 +1,7 @@
 /**
  * The current state of a store: the log, the memtables, the current version, and the open tables.
  *
- * When a memtable is full, it is frozen: a new memtable takes all later writes. The log begins a new segment at the
+ * When a memtable is full, it is frozen, and a new memtable takes all later writes. The log begins a new segment at the
  * same time. So the earlier segments can be removed when the frozen memtable has been flushed.
  *
  * @module
@@ -15,18 +15,20 @@ import { Memtable } from "./memtable.ts";
 import type { AllOptions } from "./options.ts";
 import { Tables } from "./tables.ts";
 import type { Changes, Version } from "./version.ts";
-import { View } from "./view.ts";
+import { type Memtables, View } from "./view.ts";
+import { pressureOf } from "./write_control.ts";
 
-/** The directory of a store's log. */
 export function walDirectory(directory: string): string {
   return `${directory}/wal`;
 }
 
 export class Tree {
   readonly tables: Tables;
-  #view: View;
+  view!: View;
+  /** How close the backlog of flushes and compactions is to its limit: see `pressureOf`. */
+  pressure = 0;
   #refusal: EngineError | null = null;
-  /** Versions that are still being read, for example by a copy of the store. Their tables must not be removed. */
+  /** Versions that are still being read, for example to copy the store. Their tables must not be removed. */
   readonly #held = new Set<{ readonly version: Version }>();
   /** Numbers of tables that are still on disk, but are not in the current version. */
   readonly #obsolete = new Set<number>();
@@ -39,39 +41,33 @@ export class Tree {
     memtable: Memtable,
   ) {
     this.tables = new Tables(options);
-    this.#view = new View([memtable], manifest.version, this.tables);
+    this.#show([memtable], manifest.version);
   }
 
-  get view(): View {
-    return this.#view;
+  #show(memtables: Memtables, version: Version): void {
+    this.view = new View(memtables, version, this.tables);
+    const waitingBytes = this.waiting.reduce((sum, { writtenBytes }) => sum + writtenBytes, 0);
+    this.pressure = pressureOf(waitingBytes, version.levels[0]!.length, this.options);
   }
 
   get version(): Version {
-    return this.#view.version;
+    return this.view.version;
   }
 
   /** Frozen memtables that wait to be flushed, the youngest first. */
   get waiting(): readonly Memtable[] {
-    return this.#view.memtables.slice(1);
+    return this.view.memtables.slice(1);
   }
 
-  /** Bytes that were written to the waiting memtables. */
-  get waitingBytes(): number {
-    return this.waiting.reduce((sum, { writtenBytes }) => sum + writtenBytes, 0);
-  }
-
-  /** The error that makes the store refuse all writes until the process restarts. A full disk does not count. */
+  /** The error after which the store refuses all writes until the process restarts. Null if there is no such error. */
   get refusal(): EngineError | null {
     // If the manifest takes no edits, memtables can never be flushed. So the store must not take writes either.
-    for (const { refusal } of [this.wal, this.manifest.journal]) {
-      if (refusal?.code === "poisoned") return refusal;
-    }
-    return this.#refusal;
+    return poisoned(this.wal) ?? poisoned(this.manifest.journal) ?? this.#refusal;
   }
 
   /** Freeze the current memtable. Does nothing if it is empty, or if the log refuses writes. */
   freeze(): void {
-    const { memtables } = this.#view;
+    const { memtables } = this.view;
     if (memtables[0].isEmpty) return;
     try {
       this.wal.seal();
@@ -81,16 +77,16 @@ export class Tree {
       throw error;
     }
     const next = new Memtable(memtables[0].age + 1, this.wal.segment);
-    this.#view = new View([next, ...memtables], this.version, this.tables);
+    this.#show([next, ...memtables], this.version);
   }
 
   /** Write changes to the manifest. `flushed` has the memtables whose entries are now in tables. */
   async commit(changes: Changes, flushed: readonly Memtable[] = []): Promise<void> {
     const added = new Set(changes.added?.map(({ table }) => table.number));
     await this.manifest.commit(changes, () => {
-      const [active, ...waiting] = this.#view.memtables;
+      const [active, ...waiting] = this.view.memtables;
       const memtables = [active, ...waiting.filter((memtable) => !flushed.includes(memtable))] as const;
-      this.#view = new View(memtables, this.manifest.version, this.tables);
+      this.#show(memtables, this.manifest.version);
     });
     this.discard((changes.removed ?? []).filter((number) => !added.has(number)));
   }
@@ -136,4 +132,9 @@ export class Tree {
     log.error("the store refuses all writes until the process restarts", { directory, detail });
     this.#refusal = error;
   }
+}
+
+/** Returns the error after which a journal refuses all records until the process restarts, or null. */
+function poisoned({ refusal }: Journal): EngineError | null {
+  return refusal !== null && refusal.code === "poisoned" ? refusal : null;
 }

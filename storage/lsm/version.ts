@@ -2,19 +2,16 @@
  * A version: the tables that make up a store at one moment. The manifest has the current version.
  *
  * Level 0 has tables as they were flushed, and a key may be in all of them. In each deeper level the keys of the tables
- * do not overlap, and the level may have ten times as many bytes as the level before it. An entry overrides the entries
- * of its key in all deeper levels.
+ * do not overlap. An entry overrides the entries of its key in all deeper levels.
  *
- * To drop a partition, the engine could write a removal for each key, but this would take long. It could write a single
- * removal for a range of keys, but then each read would have to look for it in every table. Instead, the engine hides
- * the entries by their age. The age of a memtable is a number, and each new memtable has a greater one. The age of a
- * table is that of the newest memtable whose changes it has. A dropped partition has a line: all its entries up to this
- * age are hidden.
+ * To drop a partition, the engine does not write a removal for each key, which would take long. Instead, it hides old
+ * entries. Each memtable has a number, its `age`; newer memtables have greater numbers. The `age` of a table is that of
+ * the newest memtable whose changes it has. The `line` of a dropped partition is the greatest `age` that is hidden.
  *
- * For example, a partition is dropped while the current memtable has the age 8. This memtable forgets the keys of the
- * partition, and the line of the partition becomes 7. So its entries in all earlier memtables and tables are hidden. If
- * a merge of earlier tables is still running, its result also has an age of at most 7, so it is hidden, too. The line
- * is forgotten when it does not hide any entries any more.
+ * For example, a partition is dropped while the current memtable has the `age` 8. This memtable forgets the keys of the
+ * partition, and the partition's `line` becomes 7. So its entries in all earlier memtables and tables are hidden. A
+ * merge of earlier tables that is still running gives a table with an `age` of at most 7, so it is hidden, too. The
+ * `line` is forgotten when it does not hide any entries any more.
  *
  * @module
  */
@@ -29,50 +26,41 @@ export interface Contents {
   readonly entries: number;
   /** Number of entries that say that a key was removed. */
   readonly removed: number;
-  /** Bytes of keys and records. */
   readonly sizeBytes: number;
 }
 
-/** Describes a table in the manifest. */
 export interface TableMeta {
-  /** Number of the table, which gives the name of its file. */
   readonly number: number;
   readonly sizeBytes: number;
   readonly seed: number;
-  /** The age of the newest memtable whose changes the table has. */
+  /** The number of the newest memtable whose changes the table has. A greater number means newer data. */
   readonly age: number;
   readonly first: Uint8Array;
   readonly last: Uint8Array;
-  /** In ascending order of the partitions. */
+  /** Describes the table's entries of each partition, in ascending order of the partitions. */
   readonly contents: readonly Contents[];
 }
 
-/**
- * See `Engine.storeId`. After damage, the manifest or the log has a new id. The id with the higher serial number
- * counts.
- */
+/** The id of a store. If the manifest and the log have different ids, the one with the higher serial number counts. */
 export interface StoreId {
-  /** How many ids the store has had, including this one. */
   readonly serial: number;
   readonly bytes: Uint8Array;
 }
 
-/** An edit changes a version. After a crash, either the whole edit counts or nothing of it. */
+/** An edit of the manifest turns a version of the store into the next one. A crash never leaves half of an edit. */
 export interface Edit {
-  /** One more than the number of the edit before. */
   readonly number: number;
   /** Whether the edit describes a whole version. Then all earlier edits are ignored. */
   readonly isWhole: boolean;
   /** The first segment of the log with records that may not be in tables yet; 0 if there is no log yet. */
   readonly walFrom: number;
-  /** The next start replays the log into a memtable of this age. It is greater than the age of every table. */
+  /** The `age` of the memtable into which the next start replays the log. It is greater than that of every table. */
   readonly age: number;
-  /** The number for the next new table. */
   readonly nextFile: number;
   readonly storeId: StoreId;
   readonly added: readonly { readonly level: number; readonly table: TableMeta }[];
   readonly removed: readonly number[];
-  /** Dropped partitions and their lines. */
+  /** Dropped partitions. Their entries in tables with an `age` up to `line` are hidden. */
   readonly drops: readonly (readonly [partition: number, line: number])[];
   /** Numbers of tables in which damage was found. They are replaced by new tables, at the latest at the next start. */
   readonly damaged: readonly number[];
@@ -91,14 +79,15 @@ export type Changes = Partial<Omit<Edit, "number" | "isWhole">>;
 /** Number of levels, including level 0. The last level has no size limit. */
 export const LEVELS = 7;
 
-/** The line of a partition that was not dropped. It is less than the age of every table, so it hides nothing. */
+/** The `line` of a partition that was not dropped: less than the `age` of every table, so that no entry is hidden. */
 const NO_LINE = -1;
 
-/** A version never changes: each edit creates a new one. */
+/** The tables of a store at one moment. A version never changes: each edit of the manifest creates a new one. */
 export class Version {
-  /** The tables of each level. Level 0 is sorted by age, the youngest first. The other levels are sorted by key. */
+  /** The tables of each level. In level 0, the newest table comes first. The other levels are sorted by key. */
   readonly levels: readonly (readonly TableMeta[])[];
-  /** Maps each dropped partition to its line. */
+  /** The number of levels up to the last one that has tables. */
+  readonly depth: number;
   readonly drops: ReadonlyMap<number, number>;
   readonly damaged: ReadonlySet<number>;
   readonly #numbers: ReadonlySet<number>;
@@ -108,7 +97,7 @@ export class Version {
     const { added, removed, damaged } = edit;
     const gone = new Set(removed);
     for (const number of gone) {
-      if (!before?.has(number)) throw new Error(`table ${number} is removed and not there`);
+      if (!before?.has(number)) throw new Error(`the manifest removes table ${number}, which does not exist`);
     }
     this.levels = Array.from({ length: LEVELS }, (_, level) => {
       const stay = (before?.levels[level] ?? []).filter(({ number }) => !gone.has(number));
@@ -116,6 +105,7 @@ export class Version {
       if (come.length === 0) return stay;
       return [...stay, ...come].sort((a, b) => level === 0 ? b.age - a.age : compareBytes(a.first, b.first));
     });
+    this.depth = 1 + this.levels.findLastIndex((tables) => tables.length > 0);
     const drops = new Map(before?.drops);
     for (const [partition, line] of edit.drops) {
       drops.set(partition, Math.max(line, drops.get(partition) ?? NO_LINE));
@@ -134,7 +124,7 @@ export class Version {
     return this.#numbers.has(number);
   }
 
-  /** The line of a partition: its entries are hidden in all tables of this age or less. */
+  /** Returns the `line` of a partition: its entries in tables with an `age` up to this number are hidden. */
   lineOf(partition: number): number {
     return this.drops.size === 0 ? NO_LINE : this.drops.get(partition) ?? NO_LINE;
   }

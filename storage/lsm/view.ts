@@ -1,9 +1,8 @@
 /**
- * A view: the content of a store at one moment. It has the memtables, the youngest first, and the tables of a version.
+ * A view: the content of a store at one moment. It has the memtables, the youngest first, and the tables on disk.
  *
- * A read looks for the key in one memtable or table after the other, the youngest first. The first of them that knows
- * the key has its newest record. A scan merges all of them. Reads and scans never wait, so nothing changes while they
- * run.
+ * A read looks for the key in one memtable or table after the other, the youngest first. The first that knows the key
+ * has its newest record. A scan merges all of them. Reads and scans never wait, so nothing changes while they run.
  *
  * @module
  */
@@ -47,18 +46,18 @@ export class View {
     this.#tables = tables;
   }
 
-  /** See `Engine.get`. */
   get(partition: number, key: Uint8Array): Uint8Array | null {
     const hash = hashKey(key);
     for (const memtable of this.memtables) {
       const record = memtable.get(partition, hash, key);
       if (record !== undefined) return record;
     }
+    const { levels, depth } = this.version;
+    if (depth === 0) return null;
     const line = this.version.lineOf(partition);
     const keyBytes = writeTableKey(wanted, partition, key);
     const ofFilter = filterHash(partition, hash);
-    const { levels } = this.version;
-    for (let level = 0; level < levels.length; level++) {
+    for (let level = 0; level < depth; level++) {
       const tables = levels[level]!;
       // In level 0 every table may have the key. In each other level at most one table may have it.
       const from = level === 0 ? 0 : firstReaching(tables, wanted, keyBytes);
@@ -73,7 +72,6 @@ export class View {
     return null;
   }
 
-  /** See `Engine.scan`. */
   scan({ partition, after, limit, limitBytes, onDamaged }: ScanOptions): ScanPage {
     const entries: Entry[] = [];
     let sizeBytes = 0;
@@ -94,7 +92,7 @@ export class View {
     return { entries, done: true };
   }
 
-  /** Whether `get` can read a key in a damaged range, because the filter shows that the damaged table lacks it. */
+  /** Whether `get` can read a key despite damage: the Bloom filter may show that the damaged table lacks the key. */
   #isShown(partition: number, { key, keyBytes }: Cursor): boolean {
     try {
       return this.get(partition, key.slice(PARTITION_BYTES, keyBytes)) !== null;
@@ -136,7 +134,7 @@ export class View {
       .sort((a, b) => a - b);
   }
 
-  /** A key counts several times if several memtables or tables have a record of it. */
+  /** The number of keys in a partition. A key counts once for each memtable and table that has a record of it. */
   count(partition: number): number {
     let keys = 0;
     for (const memtable of this.memtables) {
@@ -168,7 +166,7 @@ export class View {
     return { keys, liveBytes };
   }
 
-  /** Yields the visible {@link Contents} of all tables. `hidden` has the partitions dropped in memtables. */
+  /** Describes the entries of each partition in each table. Leaves out dropped partitions, and those in `hidden`. */
   *#inTables(hidden: ReadonlySet<number>): Generator<Contents, void, void> {
     for (const table of this.version.tables()) {
       for (const contents of table.contents) {
@@ -178,14 +176,11 @@ export class View {
     }
   }
 
-  /**
-   * Search for a key of a partition. The first memtable has no record of it, so no key was added since the last search.
-   */
+  /** Whether a partition has a key. Call this only if the first memtable has no record of the partition. */
   #holds(partition: number): boolean {
     const last = this.#found.get(partition);
-    if (last === null) return false;
-    // The last search found the key `last`. Since then, only the first memtable can have changed. If this memtable has
-    // no removal of the key, the key still exists.
+    if (last === null) return false; // no key was added since the last search
+    // Only the first memtable has changed since `last` was found. If it has no change of this key, the key exists.
     if (last && this.memtables[0]!.get(partition, hashKey(last), last) === undefined) return true;
     try {
       const at = liveIn(this.#seek(partition, last), partition);
@@ -197,10 +192,7 @@ export class View {
     }
   }
 
-  /**
-   * Merges what all memtables and tables have of a partition after the key `after`. Entries of later partitions may
-   * follow.
-   */
+  /** Returns the entries of a partition after the key `after`, in order. Entries of later partitions may follow. */
   #seek(partition: number, after: Uint8Array | undefined, onHole?: (hole: Hole) => void): Merge {
     const cursors: Cursor[] = [];
     for (const memtable of this.memtables) {
@@ -227,8 +219,8 @@ export class View {
 }
 
 /**
- * Whether a key is in a range that cannot be read. Then the damaged table may have a newer record of the key. The ages
- * of the tables do not show which record is newer, because a merged table gets the greatest age among its inputs.
+ * Whether a key is in the range that cannot be read in a damaged table. This table may have a newer record of the key.
+ * The `age` of a table does not rule this out, because a merged table gets the greatest `age` among its inputs.
  */
 function isHidden({ key, keyBytes }: Cursor, { from, to }: Hole): boolean {
   return compareKeys(from, from.length, key, keyBytes) <= 0 &&

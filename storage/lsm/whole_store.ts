@@ -1,9 +1,9 @@
 /**
  * Copies and verifies a whole store that is in use.
  *
- * To copy a store, first the log is copied. Then the current version is written to a new manifest, and its tables are
- * hard-linked. So the copy has every change from before the call, either in the log or in a table. It may also have
- * changes that were made during the call. But if it has one of them, it has all earlier changes, too.
+ * To copy a store, first the log is copied. Then the current tables are hard-linked, and a new manifest lists them. So
+ * the copy has every change from before the call, either in the log or in a table. If the copy also has a change that
+ * was made during the call, it has all changes before that one.
  *
  * @module
  */
@@ -18,7 +18,6 @@ import type { TableMeta } from "./version.ts";
 
 type OnProgress = (fraction: number) => void;
 
-/** See `Engine.copyTo`. */
 export async function copyTree(tree: Tree, directory: string, onProgress: OnProgress): Promise<void> {
   if (tree.refusal !== null) throw tree.refusal;
   try {
@@ -44,11 +43,7 @@ async function fill(tree: Tree, directory: string, onProgress: OnProgress): Prom
   });
 }
 
-/** See `Engine.verify`. */
-export function verifyTree(
-  tree: Tree,
-  onProgress: OnProgress,
-): Promise<readonly Damage[]> {
+export function verifyTree(tree: Tree, onProgress: OnProgress): Promise<readonly Damage[]> {
   return tree.hold(async (version) => {
     const logs = [tree.manifest.journal, tree.wal];
     const totalBytes = logs.reduce((sum, { sizeBytes }) => sum + sizeBytes, version.sizeBytes);
@@ -78,7 +73,7 @@ async function verifyTable(tree: Tree, meta: TableMeta): Promise<Damage[]> {
   let slicedBytes = 0;
   try {
     if (!table.isFooterWhole()) {
-      note(meta.sizeBytes, new EngineError("corrupt", "a copy of the footer is damaged"));
+      note(meta.sizeBytes, new EngineError("corrupt", "one of the two copies of the footer is damaged"));
     }
     for (const { offset, sizeBytes } of table.frames()) {
       try {

@@ -1,25 +1,21 @@
 /**
  * Slows down writes when flushing and compacting fall behind.
  *
- * It would be simple to take all writes until the backlog reaches a limit, and then none until the backlog is shorter.
- * But then no write would be answered for seconds (Luo and Carey, "On Performance Stability in LSM-based Storage
- * Systems", VLDB 2019, section 5). Here the answers to writes are delayed, and the delay grows with the backlog. So
- * clients that wait for the answer write more slowly. Clients that do not wait are refused when the backlog reaches the
- * limit.
+ * It would be simpler to accept all writes until the backlog reaches a limit, and then none until it is shorter. But
+ * then no write would be answered for seconds (Luo and Carey, "On Performance Stability in LSM-based Storage Systems",
+ * VLDB 2019, section 5). Here the answers to writes are delayed, and the delay grows with the backlog. So clients that
+ * wait for the answer write more slowly. Clients that do not wait are refused when the backlog reaches the limit.
  *
  * @module
  */
 
 import type { LsmSettings } from "./options.ts";
 
-/** The longest delay of an answer. It is reached when the backlog reaches its limit. */
+/** The delay of an answer when the backlog is at its limit. */
 const MAX_DELAY_MS = 100;
 
-/** How close the backlog is to its limit. At 0 or less, it is normal. At 1 or more, writes are refused. */
-export function pressureOf(
-  { waitingBytes, level0Tables }: { readonly waitingBytes: number; readonly level0Tables: number },
-  settings: LsmSettings,
-): number {
+/** How close the backlog is to its limit. Up to 0, writes are not delayed. From 1 on, writes are refused. */
+export function pressureOf(waitingBytes: number, level0Tables: number, settings: LsmSettings): number {
   const { memtableBytes, level0Tables: usual, level0MaxTables } = settings;
   return Math.max(
     share(waitingBytes, memtableBytes, settings.waitingBytes),

@@ -3,9 +3,8 @@ import { DEFAULTS } from "./options.ts";
 import { delayOf, pressureOf } from "./write_control.ts";
 
 Deno.test("write control: while the backlog grows, answers to writes are delayed more and more, up to 100 ms", () => {
-  const ofLevel0 = (level0Tables: number) => pressureOf({ waitingBytes: 0, level0Tables }, DEFAULTS);
-  const ofWaiting = (share: number) =>
-    pressureOf({ waitingBytes: share * DEFAULTS.waitingBytes, level0Tables: 0 }, DEFAULTS);
+  const ofLevel0 = (level0Tables: number) => pressureOf(0, level0Tables, DEFAULTS);
+  const ofWaiting = (share: number) => pressureOf(share * DEFAULTS.waitingBytes, 0, DEFAULTS);
   assert(ofLevel0(DEFAULTS.level0Tables) <= 0);
   assert(ofWaiting(DEFAULTS.memtableBytes / DEFAULTS.waitingBytes) <= 0);
   assertEquals(ofLevel0(DEFAULTS.level0MaxTables), 1);
@@ -19,9 +18,9 @@ Deno.test("write control: while the backlog grows, answers to writes are delayed
   assertEquals([delayOf(-1), delayOf(0), delayOf(1), delayOf(7)], [0, 0, 100, 100]);
 });
 
-Deno.test("write control: of the backlog in memory and the backlog in level 0, the larger one decides", () => {
+Deno.test("write control: the delay of writes depends on the larger of two backlogs: the one in memory or the one in level 0", () => {
   const settings = { ...DEFAULTS, level0Tables: 2, level0MaxTables: 3, memtableBytes: 1, waitingBytes: 2 };
-  assertEquals(pressureOf({ waitingBytes: 2, level0Tables: 0 }, settings), 1);
-  assertEquals(pressureOf({ waitingBytes: 0, level0Tables: 3 }, settings), 1);
-  assertEquals(pressureOf({ waitingBytes: 1, level0Tables: 2 }, settings), 0);
+  assertEquals(pressureOf(2, 0, settings), 1);
+  assertEquals(pressureOf(0, 3, settings), 1);
+  assertEquals(pressureOf(1, 2, settings), 0);
 });

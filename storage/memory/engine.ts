@@ -1,8 +1,6 @@
 /**
- * The memory engine keeps all records in memory, and writes all changes to a journal.
- *
- * A write goes to the journal and to the {@link KeyIndex}. A read never waits for the disk. When the engine is opened,
- * it replays the journal. With `persist: false` there is no journal, and a restart loses all records.
+ * The memory engine keeps all records in memory, and writes all changes to a journal. When it is opened, it replays the
+ * journal. With `persist: false` there is no journal, and a restart loses all records.
  *
  * @module
  */
@@ -21,28 +19,28 @@ import {
 } from "../engine.ts";
 import { recordBytes } from "../journal/format.ts";
 import { type Journal, openJournal } from "../journal/journal.ts";
-import type { JournalOptions, Replay } from "../journal/options.ts";
+import type { JournalRecord } from "../journal/options.ts";
 import { KeyIndex } from "../keys/key_index.ts";
 import {
   appendStoreId,
   CHANGE_HEADER_BYTES,
   CHANGES_RECORD,
-  decodeStoreId,
   DROP_RECORD,
   encodeChanges,
   encodeDrop,
+  newStoreId,
   replayRecord,
   STORE_ID_BYTES,
   STORE_ID_RECORD,
   type StoreId,
 } from "../log_records.ts";
 
-export interface MemoryEngineOptions extends JournalOptions, CleanerOptions {
-  /** Whether to keep the records on disk. If this is false, `directory` is not used. Default true. */
+export interface MemoryEngineOptions extends CleanerOptions {
+  /** Whether to keep the records on disk. Default true. */
   readonly persist?: boolean;
 }
 
-/** The cleaner ends a slice when it has checked this many entries, so that other work can run. */
+/** The cleaner pauses each time it has checked this many entries, so that other work can run. */
 const SLICE_ENTRIES = 4096;
 
 const DONE = Promise.resolve();
@@ -51,25 +49,17 @@ export async function openMemoryEngine(options: MemoryEngineOptions): Promise<En
   const index = new KeyIndex();
   if (options.persist === false) return new MemoryEngine(options, index, null, null);
   let id: StoreId | null = null;
-  const replay: Replay = (record) => {
+  const replay = (record: JournalRecord) => {
     const { type, payload, segment } = record;
-    if (type !== STORE_ID_RECORD) {
-      return replayRecord(
-        record,
-        (change) => index.apply(change, segment),
-        (partition) => index.drop(partition),
-      );
-    }
-    const bytes = decodeStoreId(payload);
-    if (bytes !== null) id = { bytes, segment };
-    return bytes !== null;
+    if (type !== STORE_ID_RECORD) return replayRecord(record, index);
+    if (payload.length !== STORE_ID_BYTES) return false;
+    id = { bytes: payload.slice(), segment };
+    return true;
   };
-  const newId = () => options.random.bytes(STORE_ID_BYTES);
-  const lossRecord = () => ({ type: STORE_ID_RECORD, payload: newId() });
-  const journal = await openJournal({ ...options, lossRecord }, replay);
+  const journal = await openJournal({ ...options, lossRecord: () => newStoreId(options) }, replay);
   try {
     if (id === null) {
-      id = appendStoreId(journal, newId());
+      id = appendStoreId(journal, newStoreId(options).payload);
       await journal.sync();
     }
     return new MemoryEngine(options, index, journal, id);
@@ -173,7 +163,7 @@ class MemoryEngine implements Engine, Cleanable {
 
   async copyTo(directory: string, onProgress?: (fraction: number) => void): Promise<void> {
     this.#check();
-    if (!this.#journal) throw new EngineError("io", "nothing is kept on disk, there is nothing to copy");
+    if (!this.#journal) throw new EngineError("io", "the store is only in memory: no files to copy");
     await this.#journal.copyTo(directory, onProgress);
   }
 
@@ -188,7 +178,7 @@ class MemoryEngine implements Engine, Cleanable {
   }
 
   #check(): void {
-    if (this.#closing) throw new EngineError("closed", "the engine is closed");
+    if (this.#closing) throw new EngineError("closed", "the storage engine is closed");
   }
 
   /** The size that the journal would have if it contained only the live keys and their records. */
@@ -208,8 +198,6 @@ class MemoryEngine implements Engine, Cleanable {
     this.#journal?.append(CHANGES_RECORD, []);
   }
 
-  forgetBefore(): void {}
-
   *rewrite(segment: number, sliceBytes: number): Generator<number, void, void> {
     const journal = this.#journal!;
     const { arena } = this.#index;
@@ -217,11 +205,11 @@ class MemoryEngine implements Engine, Cleanable {
       const end = Math.min(arena.end, entry + SLICE_ENTRIES);
       let copiedBytes = 0;
       for (; entry < end && copiedBytes < sliceBytes; entry++) {
-        if (!arena.has(entry) || arena.segment[entry] !== segment) continue;
-        const partition = arena.partition[entry]!;
+        if (!arena.has(entry) || arena.segment(entry) !== segment) continue;
+        const partition = arena.partition(entry);
         const change = { partition, key: arena.key(entry), record: arena.record(entry) };
         journal.append(CHANGES_RECORD, encodeChanges([change]));
-        arena.segment[entry] = journal.segment;
+        arena.setSegment(entry, journal.segment);
         copiedBytes += arena.sizeBytes(entry);
       }
       yield copiedBytes;

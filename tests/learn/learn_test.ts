@@ -41,7 +41,7 @@ for (const { name } of EXPERIMENTS) {
   });
 }
 
-Deno.test("settings of an experiment change what happens", async () => {
+Deno.test("the settings of an experiment change its result", async () => {
   assertEquals(await kept("quorum", "--r", "1"), [false, false], "one answer may be an old one");
   assertEquals(await kept("quorum", "--w", "3"), [false, false], "a write needs the node that is down");
   assertEquals(await kept("clocks", "--slow", "0"), [true, true], "the naive solution needs exact clocks");

@@ -180,7 +180,7 @@ perEngine("a backup or restore is refused if its source or its target cannot be 
     disk.open("/backup/backup.json", { write: true }).truncate(20);
     assertMatch((await again("/backup", "/new")).message, /damaged/);
     disk.open("/backup/backup.json", { write: true }).write(encodeUtf8(`{"format":2}        `), 0);
-    assertMatch((await again("/backup", "/new")).message, /format 2.*newer/);
+    assertMatch((await again("/backup", "/new")).message, /newer release.*format 2/);
     assertEquals(disk.exists("/new"), false);
   })());
 });
@@ -413,7 +413,7 @@ Deno.test("FORMAT.md: the worked example of a backup's file list can be read", (
   ]);
 });
 
-Deno.test("a restored node may not vote if another member knows a later start of this node than the backup does", async () => {
+Deno.test("a restored node may not vote if another member remembers that the node started again after the backup", async () => {
   const machine = new Machine("memory");
   await machine.settle((async () => {
     await machine.withBackup();

@@ -2,7 +2,7 @@ import { crc32 } from "node:zlib";
 import { crc32c } from "../../actors/runtime/crc32c.ts";
 import { assert, assertEquals, assertNotEquals, assertRejects } from "../../actors/runtime/testing/assert.ts";
 import { EngineError } from "../../storage/engine.ts";
-import { encodeRecordHeader, recordBytes, SEGMENT_HEADER_BYTES } from "../../storage/journal/format.ts";
+import { putRecordHeader, recordBytes, SEGMENT_HEADER_BYTES } from "../../storage/journal/format.ts";
 import { readSegment } from "../../storage/journal/reader.ts";
 import { readHeader } from "../../storage/journal/segments.ts";
 import { Journal } from "../../storage/journal/journal.ts";
@@ -219,7 +219,7 @@ async function foreignBlocks(plant: Planted = () => ({})): Promise<void> {
   }
 }
 
-Deno.test("FAULTS 42: if a read returns a record from another place or store, or an older version, this counts as damage", () =>
+Deno.test("FAULTS 42: if the disk returns a record from another place or store, or an older version, this counts as damage", () =>
   foreignBlocks());
 
 /** Replace a hint file by one of another segment or store. It must be ignored and written anew. */
@@ -310,7 +310,7 @@ function forge(bytes: Uint8Array, number: number): Uint8Array {
     const payloadBytes = new DataView(bytes.buffer, bytes.byteOffset).getUint32(found.offset + 8);
     const payload = bytes.subarray(found.offset + 16, found.offset + 16 + payloadBytes);
     const header = { type: 1, payloadBytes, payloadCrc: crc32c(payload), durable: SEGMENT_HEADER_BYTES };
-    forged.set(encodeRecordHeader(seed, found.offset, header), found.offset);
+    putRecordHeader(seed, found.offset, forged, found.offset, header);
     assertEquals(found.end, found.offset + recordBytes(payloadBytes));
   }
   return forged;
@@ -344,7 +344,7 @@ Deno.test("FAULTS 47: a hint file of a newer format is refused, and no file is c
   replaceFiles(world, { [path(2, ".hint")]: withChecksum(bytes), [path(9, ".hint.tmp")]: Uint8Array.of(1) });
   world.disk.flipBit(path(4), 200); // damage that opening would repair
   const before = world.disk.checksum();
-  const error = await assertRejects(() => open(world), EngineError, "it was written by a newer one");
+  const error = await assertRejects(() => open(world), EngineError, "it was written by a newer release");
   assertEquals([error.code, world.disk.checksum()], ["newer", before]);
 });
 
@@ -445,7 +445,7 @@ async function removalsOutliveValues(world = simulatedWorld(1)): Promise<void> {
   await world.settle(engine.close());
 }
 
-Deno.test("FAULTS 45: cleaning keeps a removal while an older segment holds the removed value (bitcask #82)", () =>
+Deno.test("FAULTS 45: cleaning keeps the record of a removal while an older segment holds the removed value (bitcask #82)", () =>
   removalsOutliveValues());
 
 /** The operations on the disk, in order. */
@@ -527,7 +527,7 @@ function changedHints(change: (bytes: Uint8Array, path: string) => Uint8Array): 
   };
 }
 
-Deno.test("planted bug is caught: the checksum of a hint file is not verified", async () => {
+Deno.test("planted bug is caught: opening a store does not verify the checksum of a hint file", async () => {
   await caught("bit ", () => everyFlippedBit(changedHints(withChecksum), 41));
 });
 
@@ -562,7 +562,7 @@ Deno.test("planted bug is caught: cleaning removes a segment before the copies a
   await caught("crash at", () => withJournal("sync", () => Promise.resolve(), crashesWhileCleaning));
 });
 
-Deno.test("planted: a merge that drops a removal while an older segment holds the value is caught", async () => {
+Deno.test("planted bug is caught: cleaning drops the record of a removal while an older segment holds the removed value", async () => {
   // The planted cleaner takes the second segment before the first, and leaves an empty file in its place.
   const world = simulatedWorld(1);
   const oldest = Object.getOwnPropertyDescriptor(Journal.prototype, "oldest")!.get!;

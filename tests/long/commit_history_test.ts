@@ -231,7 +231,7 @@ function history(seed: number, size: number, core: Core, steps = 500): Cluster {
   return cluster;
 }
 
-Deno.test("commit: each epoch has at most one ring, despite restarts and lost, repeated or late messages", () => {
+Deno.test("vote on the ring: each epoch has at most one ring, despite restarts and lost, repeated or late messages", () => {
   const outcomes = new Set<string>();
   let epochs = 0;
   fc.assert(
@@ -320,7 +320,7 @@ const BUGS: Record<string, Core> = {
   },
 };
 
-Deno.test("commit: random histories reveal all planted bugs", () => {
+Deno.test("vote on the ring: random histories reveal all planted bugs", () => {
   for (const [name, core] of Object.entries(BUGS)) {
     let caught: string | null = null;
     for (let seed = 0; seed < 3000 && caught === null; seed++) {

@@ -6,7 +6,8 @@
 import fc from "fast-check";
 import { assert, assertEquals, equal } from "../../actors/runtime/testing/assert.ts";
 import { EMPTY_CLOCK } from "../../actors/objects/clock.ts";
-import { liveValues, mint, type StoredObject } from "../../actors/objects/object.ts";
+import { mint, type StoredObject } from "../../actors/objects/object.ts";
+import { liveValues } from "../../actors/objects/testing/objects.ts";
 import { includes, merge } from "../../actors/objects/merge.ts";
 import { has, NONE } from "../../actors/objects/replaced.ts";
 import {
@@ -143,11 +144,11 @@ const PLANTED: Record<string, Core> = {
     ...CORE,
     mint: (local, write) => mint(local, { ...write, context: local?.clock ?? EMPTY_CLOCK }),
   },
-  "a replica keeps its actor id after it lost its counter (kv679)": {
+  "a replica that has lost its counter keeps its old id in version vectors (kv679)": {
     ...CORE,
     actorAfterWipe: (actor) => actor,
   },
-  "all replicas create versions under the same actor id": {
+  "all replicas use the same id in version vectors": {
     ...CORE,
     mint: (local, write) => mint(local, { ...write, dot: { ...write.dot, actor: "e".repeat(32) } }),
   },
@@ -186,11 +187,11 @@ function retriesLeaveNothing(core: Core) {
   });
 }
 
-Deno.test("object: a retry of a replaced write disappears when all replicas have exchanged their objects", () => {
+Deno.test("object: if a retry brings back a replaced write, it disappears when all replicas have exchanged their objects", () => {
   fc.assert(retriesLeaveNothing(CORE), { numRuns: 2000 });
 });
 
-Deno.test("object: planted bug: the list of replaced writes is lost with its sibling; the test detects it", () => {
+Deno.test("object: planted bug: when a sibling is replaced, the list of earlier replaced writes is lost; the test detects it", () => {
   /** Keep the list of an object only if one of its siblings survives, as if the list belonged to the sibling. */
   const merged: Core["merge"] = (a, b) => {
     const object = merge(a, b);
@@ -202,7 +203,7 @@ Deno.test("object: planted bug: the list of replaced writes is lost with its sib
   assert(found(retriesLeaveNothing({ ...CORE, merge: merged })));
 });
 
-Deno.test("object: planted bug: a retry creates another version; the test detects it", () => {
+Deno.test("object: planted bug: a retried write creates a second version; the test detects it", () => {
   const forgetful: Core = {
     ...CORE,
     mint: (local, write) => {

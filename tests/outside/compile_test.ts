@@ -27,7 +27,7 @@ async function withScript<T>(text: string, task: (path: string) => Promise<T>): 
   }
 }
 
-Deno.test("compile: the program is appended to the runtime, with its commit and without the packages of tests", async () => {
+Deno.test("compile: the file contains the runtime, the program and its commit, but no packages that only tests use", async () => {
   const { code, said, files } = await compiled({ denort: "/bin/sh" });
   assertEquals(code, 0, said);
   const program = new TextDecoder("latin1").decode(files.get("denamo"));
@@ -43,7 +43,7 @@ Deno.test("compile: if the runtime of DENORT_BIN does not exist, the error says 
   assertMatch(said, /DENORT_BIN is \/no\/such\/denort, and there is no file \/no\/such\/denort/);
 });
 
-Deno.test("compile: a failed download is reported with advice, and an error in the program without it", async () => {
+Deno.test("compile: the error for a failed download gives advice, and the error for a mistake in the program does not", async () => {
   const offline = 'echo "error: https://example.org/denort-x.zip: dns error" >&2; exit 1';
   const { code, said } = await withScript(offline, (deno) => compiled({ deno }));
   assertEquals(code, 1);

@@ -7,7 +7,7 @@
 
 import { Client } from "../../mod.ts";
 import type { ConnectOptions } from "../../net/api/client.ts";
-import { PERMISSIONS } from "../../cli/local_node.ts";
+import { PERMISSIONS, V8_FLAGS } from "../../cli/local_node.ts";
 
 /** The root of the repository. */
 export const ROOT = new URL("../..", import.meta.url);
@@ -69,7 +69,7 @@ export function freePorts(count: number): number[] {
 /** The arguments of `deno` that run a program of the repository as `deno task denamo` runs the CLI. */
 export function denoRun(program = "cli/main.ts"): string[] {
   const config = new URL("deno.json", ROOT).pathname;
-  return ["run", "--quiet", "--config", config, ...PERMISSIONS, new URL(program, ROOT).pathname];
+  return ["run", "--quiet", "--config", config, V8_FLAGS, ...PERMISSIONS, new URL(program, ROOT).pathname];
 }
 
 /** The environment variables of every process that is started. */

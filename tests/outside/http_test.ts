@@ -127,7 +127,7 @@ Deno.test({
   },
 });
 
-Deno.test("HTTP: a node does not start if its certificate, key or authority is not valid", async () => {
+Deno.test("HTTP: a node does not start if its TLS certificate, its key or the certificate authority is not valid", async () => {
   using scratch = new Scratch();
   const authority = await newAuthority();
   const [one, other] = [await signedBy(authority, ["a"], 1), await signedBy(authority, ["b"], 1)];
@@ -135,10 +135,10 @@ Deno.test("HTTP: a node does not start if its certificate, key or authority is n
     Node.start({ port: 0, http: { port: 0, ...http }, logLevel: "silent", storage: { path: scratch.path } });
   for (
     const [http, problem] of [
-      [{ ...one, certificate: "hello" }, "the certificate is not the text of a PEM file"],
-      [{ ...one, key: one.certificate }, "the key is not the text of a PEM file"],
-      [{ ...one, authority: "" }, "the authority is not the text of a PEM file"],
-      [{ ...one, key: other.key }, "the key does not belong to the certificate"],
+      [{ ...one, certificate: "hello" }, "http.certificate is not a valid certificate in PEM format"],
+      [{ ...one, key: one.certificate }, "http.key is not a valid key in PEM format"],
+      [{ ...one, authority: "" }, "http.authority is not a valid authority in PEM format"],
+      [{ ...one, key: other.key }, "http.key does not belong to http.certificate"],
     ] as const
   ) await assertRejects(() => start(http), Error, problem);
 });
@@ -376,7 +376,7 @@ Deno.test("HTTP: after a crash of its actor, the port answers again", async () =
   }
 });
 
-Deno.test("HTTP: a node that stops answers the requests that it is reading, and then closes the connections", async () => {
+Deno.test("HTTP: when a node stops, it answers the requests that it is reading, and then closes the connections", async () => {
   await using http = await HttpNode.start();
   const { body } = await fetch(`${http.url}/v1/events`);
   const port = Number(new URL(http.url).port);
@@ -437,7 +437,7 @@ Deno.test("HTTP: the OpenAPI document is valid, and all answers have the shapes 
   }
 });
 
-Deno.test("HTTP: a membership change is shown, and then made, through any member", async () => {
+Deno.test("HTTP: through any member, a membership change can first be previewed and then be made", async () => {
   await using one = await HttpNode.start();
   await using two = await HttpNode.start();
   const post = (http: HttpNode, path: string) => http.ask(path, { method: "POST" });

@@ -6,7 +6,7 @@
 import { assert, assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
 import { crc32c } from "../../actors/runtime/crc32c.ts";
 import { Client } from "../../mod.ts";
-import { PROTOCOL_VERSION } from "../../net/wire/messages/versions.ts";
+import { PROTOCOL_VERSION } from "../../net/wire/messages/handshake.ts";
 import { denamo, denoRun, type Ended, Scratch, Server, Trio, until, VARIABLES } from "./harness.ts";
 import { Workload } from "./workload.ts";
 
@@ -56,7 +56,7 @@ Deno.test("FAULTS 46: a second process on the same data directory exits, and the
   const path = `${scratch.path}/data`;
   await using first = new Server(["--port", "0", "--storage-path", path]);
   const port = await first.serving();
-  refused(await server(path), /^denamo server: .*\/data\/node.* (another|other) process/);
+  refused(await server(path), /^denamo server: .*\/data is in use: stop its node first$/);
   await using client = await Client.connect(`127.0.0.1:${port}`);
   await client.put("foo", "bar");
   assertEquals((await client.get("foo")).texts(), ["bar"]);
@@ -143,7 +143,7 @@ Deno.test("if the port is in use, the start fails with an error that names the p
   refused(
     await denamo(["server", ...flags]),
     new RegExp(
-      `^denamo server: cannot listen on .*:${port}: the port is in use(, perhaps by an outgoing connection: .*)?$`,
+      `^denamo server: cannot listen on .*:${port}: the port is in use, perhaps by a node that already runs`,
     ),
   );
 });

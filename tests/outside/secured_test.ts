@@ -56,7 +56,10 @@ Deno.test("FAULTS 74: clients with the secret can use every node; clients and no
     return (await assertRejects(connecting, DenamoError)).message;
   };
   assertMatch(await refusal([THEIRS]), /the other side does not know this cluster's secret/);
-  assertMatch(await refusal(), /hung up in the handshake; perhaps its cluster has a secret/);
+  assertMatch(
+    await refusal(),
+    /hung up in the handshake; perhaps it has just stopped, or its cluster has a secret/,
+  );
 
   const stranger = await start(dir, { secrets: [THEIRS], seeds: [first.address] });
   await using outside = await Client.connect(stranger.address, { secrets: [THEIRS] });

@@ -39,7 +39,7 @@ const ATTEMPTS: Record<string, (cluster: Besieged) => Promise<void>> = {
   async "a client without a secret"({ address }) {
     assertMatch(
       (await assertRejects(() => Client.connect(address))).message,
-      /perhaps its cluster has a secret/,
+      /or its cluster has a secret/,
     );
   },
   async "a client with another secret"({ address }) {

@@ -66,7 +66,7 @@ Deno.test("FAULTS 67: idle clients that use all file descriptors do not stop wri
   }
 });
 
-Deno.test("FAULTS 68: if nobody reads the log, a node serves, counts the dropped lines, and can stop", async () => {
+Deno.test("FAULTS 68: if nobody reads the log output of a node, it still serves, counts the dropped lines, and can stop", async () => {
   using scratch = new Scratch();
   const [port] = freePorts(1) as [number];
   const address = `127.0.0.1:${port}`;

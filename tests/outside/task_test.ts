@@ -65,6 +65,9 @@ Deno.test("deno task cluster: it starts three nodes that serve; Ctrl-C ends them
   const [, directory] = await cluster.said(/data in (\S+), removed when they stop/);
   assertEquals((await denamo(["put", "-p", ports[0]!, "-k", "foo", "-v", "bar"])).code, 0);
   assertEquals((await denamo(["get", "-p", ports[2]!, "-k", "foo", "--raw"])).out, "bar");
+  await cluster.said(
+    new RegExp(` server -p ${ports[2]} --seeds 127.0.0.1:${ports[0]},127.0.0.1:${ports[1]} `),
+  );
   await cluster.said(/^n2 │ /); // log lines begin with the name of the node
   assertEquals(await processesOf(directory!), 3);
 
@@ -82,12 +85,16 @@ Deno.test("deno task cluster: it starts three nodes that serve; Ctrl-C ends them
 });
 
 Deno.test("deno task cluster: its temporary directory is not deleted while another node still uses it", async () => {
-  await using cluster = new Running({ args: ["task", "cluster", "--nodes", "1"], cwd: ROOT });
+  const [port] = freePorts(1) as [number];
+  using _taken = Deno.listen({ hostname: "127.0.0.1", port });
+  const args = ["task", "cluster", "--nodes", "1", "--port", String(port)];
+  await using cluster = new Running({ args, cwd: ROOT });
   const [, directory] = await cluster.said(/data in (\S+), removed when they stop/);
   await using own = new Server(["--port", "0", "--storage-path", `${directory}/own`]);
   await own.serving();
   cluster.signal("SIGINT");
   assertEquals(await cluster.ended, 0, cluster.err.join("\n"));
+  await cluster.said(new RegExp(`^Use the ports above. .* in use, perhaps by another cluster: ${port}\\b`));
   assertMatch(cluster.err.join("\n"), /another node still uses .* so its data are kept/);
   assert(Deno.statSync(`${directory}/own`).isDirectory);
   own.signal("SIGTERM");

@@ -7,6 +7,7 @@ import { HINT_STORE_CORE } from "../../actors/handoff/hint_store.ts";
 import { exchange } from "../../actors/repair/exchange.ts";
 import { HashTree } from "../../actors/repair/hash_tree.ts";
 import { hasLongHistory } from "../../actors/objects/history.ts";
+import { isSimple } from "../../actors/objects/simple.ts";
 import { mint, type Write } from "../../actors/objects/object.ts";
 import type { ClusterOptions } from "../../net/cluster/cluster.ts";
 import type { NodeCores } from "../../net/node.ts";
@@ -85,6 +86,7 @@ export function smallNodes(
       replicaStore: {
         ...(pageKeys < Infinity && { newTree: (isEmpty) => new HashTree(isEmpty, SMALL_LEAF_KEYS) }),
         hasLongHistory: (object) => hasLongHistory(object, LONG_HISTORY),
+        isSimple: (record) => isSimple(record, LONG_HISTORY),
         ...own.replicaStore,
         mint: noted(own.replicaStore?.mint),
       },

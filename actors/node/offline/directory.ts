@@ -1,8 +1,6 @@
 /**
- * Opens the data directory of a node that does not run.
- *
- * Reading it changes nothing. Even damage that a node would repair stays as it is (`actors/runtime/still_disk.ts`). The
- * tools take the same locks as a node, so that they never use the directory at the same time.
+ * Opens the data directory of a node that does not run. Reading it changes nothing: even damage that a node would
+ * repair stays as it is (`actors/runtime/still_disk.ts`). Meanwhile no node can start on the directory.
  */
 
 import { type Disk, DiskError, type Environment } from "../../runtime/environment.ts";
@@ -20,7 +18,7 @@ export class Refused extends Error {
   override readonly name = "Refused";
 }
 
-/** @throws {Refused} when `path` is not a data directory */
+/** Returns the storage engines that have data in `path`. @throws {Refused} when `path` is no data directory */
 export function storesIn(disk: Disk, path: string): EngineName[] {
   try {
     const engines = ENGINES.filter((engine) => disk.exists(storeDirectory(path, engine)));
@@ -31,7 +29,7 @@ export function storesIn(disk: Disk, path: string): EngineName[] {
   throw new Refused(`${path} is not the data directory of a node`);
 }
 
-/** If the journal cannot be read, `task` gets null, and `damage` gets the reason. */
+/** Open the node's journal for `task`. If it cannot be read, `task` gets null, and `damage` gets the reason. */
 export async function withJournal(
   tools: Tools,
   path: string,
@@ -57,7 +55,7 @@ export async function withJournal(
   await task(isReadable ? journal : null);
 }
 
-/** If the store cannot be opened or read, adds the reason to `damage`. */
+/** Open a store for `task`. If the store cannot be opened or read, adds the reason to `damage`. */
 export async function withStore(
   tools: Tools,
   path: string,
@@ -95,7 +93,7 @@ export async function holding(tools: Tools, path: string, task: () => Promise<vo
   }
 }
 
-/** Make an error handler that tells `say` why data cannot be read, and throws all other errors. */
+/** Make an error handler that reports unreadable data to `say`, and throws all other errors. */
 function damageInstead(path: string, say: (detail: string) => void): (error: unknown) => null {
   return (error) => {
     if (!(error instanceof EngineError) || !["corrupt", "io"].includes(error.code)) {
@@ -106,14 +104,8 @@ function damageInstead(path: string, say: (detail: string) => void): (error: unk
   };
 }
 
-export function refuseOpening(path: string): (error: unknown) => never {
-  return (error) => {
-    throw asRefusal(path, error);
-  };
-}
-
 /** Turn an error of a disk or an engine into a {@link Refused}. Other errors are bugs, and are returned unchanged. */
-function asRefusal(path: string, error: unknown): unknown {
+export function asRefusal(path: string, error: unknown): unknown {
   if (!(error instanceof EngineError) && !(error instanceof DiskError)) return error;
   if (error.code === "locked") return new Refused(`${path} is in use: stop its node first`);
   return new Refused(error.message);

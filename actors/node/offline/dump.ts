@@ -15,7 +15,7 @@ export interface DumpedKey {
 const PAGE = { limit: 256, limitBytes: 1 << 20 };
 
 /**
- * Pass every key in a data directory, or in one partition of it, to `onPage`, until that returns `enough`.
+ * Pass every key in a data directory, or in one partition of it, to `onPage`, until `onPage` returns `enough`.
  *
  * @throws {Refused} when `path` is not a data directory, or is in use
  * @throws {EngineError} after the last page, when some data could not be read
@@ -44,7 +44,7 @@ export async function dumpDirectory(
   if (unread.length > 0) throw new EngineError("corrupt", unread.map(({ detail }) => detail).join("; "));
 }
 
-/** Reads a store, or only its partition `only`, page by page. Adds damaged data to `unread`. */
+/** Reads a store, or only its partition `only`, page by page. Adds a description of each damaged place to `unread`. */
 async function* pagesOf(
   store: Engine,
   only: number | undefined,

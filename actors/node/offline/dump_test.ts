@@ -6,7 +6,7 @@ import { openEngine } from "../../../storage/open.ts";
 import { openJournal } from "../data_directory.ts";
 import { dumpDirectory } from "./dump.ts";
 
-Deno.test("dump: it ends as soon as its callback returns `enough`, even if another store has not been read yet", async () => {
+Deno.test("dump: as soon as its callback returns `enough`, it ends, and reads no further store", async () => {
   const simulation = new Simulation({ seed: 1 });
   const environment = simulation.environment("n1");
   const pages: number[] = [];

@@ -9,33 +9,19 @@ import { missingFrom } from "../manifest.ts";
 import type { NodeJournal } from "../node_journal.ts";
 import { Reserve, reserveDisk } from "../reserve.ts";
 import { savedTrust } from "../trust.ts";
-import { holding, refuseOpening, storesIn, type Tools, withJournal, withStore } from "./directory.ts";
-
-export interface NodeFacts {
-  readonly node: string;
-  readonly starts: number;
-  readonly cluster: string;
-  readonly epoch: number;
-  readonly members: number;
-  /** Whether the node's data is complete. If not, the node fetches the missing data when it runs. */
-  readonly whole: boolean;
-  /** False if the journal was damaged or is an older copy. */
-  readonly votes: boolean;
-  /** Whether the directory was moved or restored, and may not be the newest copy. */
-  readonly moved: boolean;
-}
+import { asRefusal, holding, storesIn, type Tools, withJournal, withStore } from "./directory.ts";
 
 export interface DirectorySummary {
   /** Null if the node's journal is missing or cannot be read. */
-  readonly node: NodeFacts | null;
+  readonly node: ReturnType<typeof summaryOf> | null;
   readonly stores: readonly EngineStats[];
 }
 
-/** @throws {Refused} when it is not a data directory, or is in use */
+/** @throws {Refused} when `path` is not a data directory, or is in use */
 export async function describeDirectory(tools: Tools, path: string): Promise<DirectorySummary> {
   const stores: EngineStats[] = [];
   const unread: Damage[] = [];
-  let node: NodeFacts | null = null;
+  let node: DirectorySummary["node"] = null;
   await withJournal(tools, path, unread, async (journal) => {
     node = journal && summaryOf(journal);
     for (const engine of storesIn(tools.disk, path)) {
@@ -45,7 +31,7 @@ export async function describeDirectory(tools: Tools, path: string): Promise<Dir
   return { node, stores };
 }
 
-function summaryOf(journal: NodeJournal): NodeFacts {
+function summaryOf(journal: NodeJournal) {
   const { ring } = loadVote(journal);
   const { missing, mayVote } = savedTrust(journal);
   return {
@@ -54,8 +40,11 @@ function summaryOf(journal: NodeJournal): NodeFacts {
     cluster: ring.cluster,
     epoch: ring.epoch,
     members: ring.members.length,
+    /** Whether the node's data is complete. If not, the node fetches the missing data when it runs. */
     whole: missing === "nothing",
+    /** Whether the node votes on new rings. It does not if its journal was damaged or is an older copy. */
     votes: mayVote,
+    /** Whether the directory was moved or restored, and may not be the newest copy. */
     moved: journal.isCopy,
   };
 }
@@ -66,7 +55,7 @@ export interface Verification {
   readonly stores: readonly EngineStats[];
 }
 
-/** Changes nothing. @throws {Refused} when it is not a data directory, or is in use */
+/** Finds damage, and changes nothing. @throws {Refused} when `path` is not a data directory, or is in use */
 export async function verifyDirectory(
   tools: Tools,
   path: string,
@@ -88,13 +77,13 @@ export async function verifyDirectory(
   return { whole: damage.length === 0, damage, stores };
 }
 
-/** If there is `damage`, nothing was compacted: the node must see it, to know which writes it may have lost. */
+/** If there is `damage`, nothing was compacted: compaction would hide from the node that it may have lost writes. */
 export interface Compactions {
   readonly stores: readonly { readonly before: EngineStats; readonly after: EngineStats }[];
   readonly damage: readonly Damage[];
 }
 
-/** Free the space of replaced and deleted data. @throws {Refused} when it is not a data directory, or is in use */
+/** Free the space of replaced and deleted data. @throws {Refused} when `path` is no data directory, or is in use */
 export async function compactDirectory(
   tools: Tools,
   path: string,
@@ -114,7 +103,9 @@ export async function compactDirectory(
     if (damage.length > 0) return;
     for (const [index, engine] of engines.entries()) {
       const options = { ...tools, disk, directory: storeDirectory(path, engine), sync: "always" as const };
-      const store = await openEngine(engine, options).catch(refuseOpening(path));
+      const store = await openEngine(engine, options).catch((error) => {
+        throw asRefusal(path, error);
+      });
       try {
         const before = store.stats();
         await store.compact((fraction) => onProgress((index + fraction) / engines.length));

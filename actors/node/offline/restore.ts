@@ -1,20 +1,18 @@
 /**
- * Restores a data directory from a backup. A node that starts on it fetches the writes that it has missed, and does not
- * vote; see `actors/node/backup.ts`.
+ * Restores a data directory from a backup. A node that starts with this directory fetches the writes that it has
+ * missed, and does not vote on new rings (`actors/node/backup.ts`).
  *
  * The backup is verified first. Its files are copied and never linked, so that the restored node cannot change the
- * backup. The journal is copied last, its newest segment first, because that one contains every fact. So if the restore
- * is interrupted, no node can start with only a part of its data.
+ * backup. The node's journal is copied last. Its newest file comes first, because that file contains every value. So if
+ * the restore is interrupted, no node can start with only a part of its data.
  *
- * If every member was lost, the restored members would wait for each other, and if one is not restored, for ever. They
- * cannot just ignore that they are out of date. A member that was only cut off may come back with votes that the others
- * do not know, and then two sets of nodes own the same partition. So the restored members begin a new cluster, as in
- * etcd. It has the ring and the data of the backup, but its own id. Nodes of the old and the new cluster refuse each
- * other. The new id is computed from the old id and the epoch of the ring, so that members on different machines get
- * the same id.
- *
- * One problem is still open: clusters that were restored from the same ring have the same id. Do not run two of them
- * where they can reach each other.
+ * If every member was lost, each restored member would wait for all others before it votes: for ever, if one of them
+ * was never restored. They cannot just vote without this wait. A member that was only cut off may come back with votes
+ * that the others do not know, and then two sets of nodes would own the same partition. So the restored members begin a
+ * new cluster, as in etcd. It has the ring and the data of the backup, but its own id, and nodes of the old and the new
+ * cluster refuse each other. The new id is computed from the old id and the epoch of the ring, so that members on
+ * different machines get the same id. Do not run two clusters that were restored from the same ring where they can
+ * reach each other.
  */
 
 import type { Damage } from "../../../storage/engine.ts";
@@ -36,7 +34,7 @@ export interface RestoreOptions {
 export interface Restoration {
   readonly manifest: BackupManifest;
   readonly damage: readonly Damage[];
-  /** The ring of the new cluster, if there is one. */
+  /** The ring of the new cluster; null if the node returns to its old cluster. */
   readonly ring: Ring | null;
 }
 

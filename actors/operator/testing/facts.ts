@@ -69,6 +69,13 @@ export const CASES: readonly (readonly [codes: readonly string[], change: Partia
       refusal: { by: "127.0.0.1:3002", code: "address-taken", message: "127.0.0.1:3001 is a member's" },
     },
   }],
+  [["not-let-in"], {
+    ring: LONE,
+    asks: {
+      seeds: ["127.0.0.1:3002"],
+      refusal: { by: "127.0.0.1:3002", code: "mismatch", message: "start that node with --cluster shop" },
+    },
+  }],
   [["requests-fail"], { requests: { answered: 10, failed: { "quorum-unmet": 90 } } }],
   [["writes-held-up"], { isFenced: true }],
   [["unconfirmed"], { isConfirmed: false }],

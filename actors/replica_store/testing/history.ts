@@ -8,7 +8,8 @@
 
 import fc from "fast-check";
 import { crc32c } from "../../runtime/crc32c.ts";
-import { type Clock, clockOf, EMPTY_CLOCK } from "../../objects/clock.ts";
+import { type Clock, EMPTY_CLOCK } from "../../objects/clock.ts";
+import { clockOf } from "../../objects/testing/objects.ts";
 import { mint, type StoredObject, type Write } from "../../objects/object.ts";
 import { merge } from "../../objects/merge.ts";
 import type { ActorId, RequestId } from "../../objects/ids.ts";

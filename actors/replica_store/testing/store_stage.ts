@@ -31,6 +31,7 @@ export const REQUEST = "02".repeat(16);
 
 /** The messages that the store sends to a coordinator. */
 type Ears = {
+  stored: [{ tickets: readonly number[] }, void];
   replicaWrote: [{ ticket: number; answer: WriteAnswer }, void];
   replicaRead: [{ ticket: number; answer: ReadAnswer }, void];
   minted: [{ ticket: number; answer: MintAnswer }, void];
@@ -220,6 +221,7 @@ function ears(heard: string[], answers: ReadAnswer[]): ActorSpec<Ears> {
   return {
     name: "coordinator",
     start: () => ({
+      stored: ({ tickets }) => void heard.push(...tickets.map((ticket) => `${ticket} wrote ok`)),
       replicaWrote: ({ ticket, answer }) => void heard.push(`${ticket} wrote ${say(answer)}${doubt(answer)}`),
       replicaRead({ ticket, answer }) {
         answers.push(answer);

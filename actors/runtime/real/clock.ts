@@ -1,8 +1,4 @@
-/**
- * The machine's clock.
- *
- * @module
- */
+/** The machine's clock. */
 
 import { clearImmediate, setImmediate } from "node:timers";
 import type { Clock, Timer } from "../environment.ts";
@@ -11,7 +7,7 @@ import type { Clock, Timer } from "../environment.ts";
 const LONGEST_MS = 2 ** 31 - 1;
 
 export class RealClock implements Clock {
-  /** See {@link Clock.now}. The origin is the start of the process. */
+  /** Returns the milliseconds since the start of the process. */
   now(): number {
     return performance.now();
   }

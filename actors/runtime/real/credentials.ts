@@ -1,13 +1,10 @@
 /**
  * Credentials that are derived from a cluster's secret.
  *
- * Nodes and operators must recognise each other, and the secret is all that they share. The naive way is to ask the
- * other side for the secret. But then a process would give the secret to any stranger who asks. Here the private
- * key of a certificate authority is derived from the secret. Every process that knows the secret signs a
- * certificate for itself when it starts, and trusts the certificates that this authority has signed. The secret
- * itself is never sent.
- *
- * @module
+ * Nodes and operators must recognise each other, and the secret is all that they share. If processes sent the secret to
+ * each other, any stranger could ask for it and get it. Here the private key of a certificate authority is derived from
+ * the secret. Every process that knows the secret signs a certificate for itself when it starts, and trusts the
+ * certificates that this authority has signed. The secret itself is never sent.
  */
 
 import { Buffer } from "node:buffer";
@@ -40,10 +37,7 @@ export interface Certificate {
   readonly key: string;
 }
 
-/**
- * The certificates and passes with which processes recognise each other. A pass is derived from the cluster's
- * secret, and sent by the process that connects.
- */
+/** What a process needs to prove who it is, and to check who the other side is. */
 export interface Credentials {
   /** The certificates of the trusted authorities, in PEM form. */
   readonly authorities: readonly string[];
@@ -51,12 +45,9 @@ export interface Credentials {
   readonly name: string;
   /** The certificates of this process, one for each secret. */
   readonly certificates: readonly Certificate[];
-  /**
-   * One key for each secret. A context tells a node which versions a client has read. Nodes sign contexts with these
-   * keys, so that clients cannot invent them.
-   */
+  /** These keys, one per secret, sign contexts (the versions a client has read), so that clients cannot forge them. */
   readonly sealKeys: readonly Uint8Array[];
-  /** The valid passes: others must send one of them to connect to this process. This process itself sends the first. */
+  /** Tokens that prove that a process may connect. This process accepts all of them, and itself sends the first. */
   readonly passes: readonly Uint8Array[];
 }
 
@@ -65,36 +56,28 @@ const EVERY_NODE = "denamo";
 
 export const PASS_BYTES = 32;
 /**
- * A client that logs in as a user sends these zero bytes instead of a pass. The name and the password of the user
- * follow, each after its length in two bytes.
+ * A client that does not know the secret sends these zero bytes instead of a token derived from the secret. Then it
+ * sends the name and the password of a user. Two bytes before each of them contain its length.
  */
 export const NO_PASS: Uint8Array = new Uint8Array(PASS_BYTES);
 
 const ALGORITHM = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" } as const;
 /** The order of the curve P-256 (NIST FIPS 186-5). A private key is a number from 1 to the order minus 1. */
 const ORDER = 0xffffffff00000000ffffffffffffffffbce6faada7179e84f3b9cac2fc632551n;
-/**
- * Size of the seed of a private key. The seed has 64 bits more than the key, so that all keys are equally likely
- * (FIPS 186-5, A.2.1).
- */
+/** Size of the seed of a private key. With 64 extra bits, all keys are equally likely (FIPS 186-5, A.2.1). */
 const SEED_BYTES = 40;
 const NAME_BYTES = 8;
-/**
- * Certificates are valid at any time, because the clock of a machine may be wrong. They need no expiry date, because
- * a process creates new certificates each time it starts.
- */
+/** Certificates never expire, because a machine's clock may be wrong. Each process creates its own when it starts. */
 const VALID = { notBefore: new Date("1970-01-01"), notAfter: new Date("2200-01-01") };
 
 /**
- * Create the credentials of this process. The process trusts every other process that knows one of the secrets, so
- * a cluster can change its secret one node after the other.
- *
- * @throws {RangeError} if there is no secret, or if one is too short
+ * Create the credentials of this process. With them it trusts each process that knows one of the secrets. So the nodes
+ * of a cluster can change the secret one after the other. Throws a `RangeError` if a secret is missing or too short.
  */
 export async function credentialsOf({ secrets }: Keys): Promise<Credentials> {
-  if (secrets.length === 0) throw new RangeError("a cluster's secret is missing");
+  if (secrets.length === 0) throw new RangeError("the list of the cluster's secrets is empty");
   if (secrets.some((secret) => secret.length < LIMITS.secretChars)) {
-    throw new RangeError(`a cluster's secret has at least ${LIMITS.secretChars} characters`);
+    throw new RangeError(`a cluster's secret needs at least ${LIMITS.secretChars} characters`);
   }
   const authorities = await Promise.all(secrets.map(authorityOf));
   return {
@@ -107,11 +90,9 @@ export async function credentialsOf({ secrets }: Keys): Promise<Credentials> {
 }
 
 /**
- * Create the credentials of a client that logs in as a user. The client trusts only the certificate authority of one
- * secret. While the secret is being changed, a node has two certificates: one for the old secret and one for the new.
- * The client asks for the certificate that its authority has signed.
- *
- * @param authority the certificate of the authority, as in {@link Credentials}
+ * Create the credentials of a client that logs in as a user. The client trusts only `authority`, the certificate
+ * authority of one secret (in PEM form). While the secret is being changed, a node has a certificate for the old secret
+ * and one for the new secret. The client asks for the certificate that `authority` has signed.
  */
 export function credentialsOfUser(authority: string, { name, password }: Login): Credentials {
   return {
@@ -126,7 +107,7 @@ export function credentialsOfUser(authority: string, { name, password }: Login):
 function withLength(text: string): Uint8Array {
   const bytes = encodeUtf8(text);
   if (bytes.length > LIMITS.nameBytes) {
-    throw new RangeError(`a name or password over ${LIMITS.nameBytes} bytes`);
+    throw new RangeError(`the name or the password of the user is longer than ${LIMITS.nameBytes} bytes`);
   }
   return concatBytes(Uint8Array.of(bytes.length >> 8, bytes.length), bytes);
 }
@@ -187,10 +168,7 @@ async function keysOf(secret: string): Promise<CryptoKeyPair> {
   return { privateKey, publicKey };
 }
 
-/**
- * Derive bytes from a secret. The result reveals neither the secret nor the bytes that are derived for other
- * purposes (HKDF, RFC 5869).
- */
+/** Derive bytes that reveal neither the secret nor the bytes for other purposes (HKDF, RFC 5869). */
 function derive(secret: string, purpose: string, sizeBytes: number): Uint8Array {
   return new Uint8Array(hkdfSync("sha256", secret, "", `denamo ${purpose}`, sizeBytes));
 }

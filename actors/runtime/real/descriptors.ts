@@ -1,36 +1,26 @@
 /**
  * Reserves file descriptors for files and for members of the cluster.
  *
- * A process may have only a limited number of files and sockets open. Clients connect first and stay connected, so
- * idle clients can use up all descriptors. Then the store cannot open the file that the next write needs, and a
- * member that restarts cannot connect.
+ * A process may have only a limited number of files and sockets open. Idle clients can use up all of them. Then the
+ * store cannot open the file that the next write needs, and a member that restarts cannot connect.
  *
- * So a process that listens keeps some descriptors in reserve: they are open on `/dev/null`. If a call fails because
- * no descriptor is left, a reserved descriptor is closed, and the call is made again. Only the most important calls
- * may use the whole reserve. When a file or socket is closed, the reserve is filled up first. While descriptors are
- * {@link SpareDescriptors.missing} from the reserve, a listener accepts a new client only after it has closed an idle
- * client.
- *
- * @module
+ * So a process that listens keeps some descriptors in reserve: they are open on `/dev/null`. If a call fails because no
+ * descriptor is left, a reserved one is closed, and the call is made again. Only the most important calls may use the
+ * whole reserve. Descriptors that become free go back to the reserve until it is full. Until then, a listener accepts a
+ * new client only after it has closed the connection of an idle client.
  */
 
 import { closeSync, openSync } from "node:fs";
 import { errorName } from "./system_calls.ts";
 
-/** How many file descriptors are reserved. A compaction needs about fifty, because it may read fifty tables at once. */
+/** How many file descriptors are reserved. This is enough for a compaction, which may read fifty tables at once. */
 const HELD = 160;
 
 /** The share of the reserve that each kind of call must leave to more important calls. */
 const LEFT = {
-  /**
-   * Sockets must leave four fifths of the reserve. They need the other fifth to connect to members, and to tell
-   * clients why they are refused.
-   */
+  /** Sockets must leave 80 % of the reserve to files. The rest is for members, and for answers to refused clients. */
   socket: 0.8,
-  /**
-   * Files that are only read must leave a fifth of the reserve. These files are the tables of a store. If no
-   * descriptor is left for a table, the store can close another table.
-   */
+  /** Reads must leave 20 % of the reserve to writes. If a store cannot open a file, it can close another one. */
   read: 0.2,
   /** Files that are written, locked or synced may use the whole reserve, because no calls are more important. */
   write: 0,
@@ -44,7 +34,7 @@ export class SpareDescriptors {
 
   /**
    * Call this when a listener starts. The first call fills the reserve. If the process runs out of descriptors before
-   * the reserve is full, half of the reserved descriptors are closed again.
+   * the reserve is full, half of the reserved descriptors are closed again, for other files and sockets.
    */
   acquire(): void {
     if (this.#users++ > 0) return;
@@ -94,16 +84,13 @@ export class SpareDescriptors {
         this.use(kind, () => closeSync(openSync("/dev/null", "r")));
         return kind === "socket";
       } catch (error) {
-        if (!isOut(error)) return true; // this process may not open /dev/null
+        if (!isOut(error)) return true; // descriptors are left, but /dev/null may not be opened
       }
     }
     return false;
   }
 
-  /**
-   * How many descriptors must still be added until the reserve is full. The descriptor that
-   * {@link SpareDescriptors.refill} leaves free counts as a part of the reserve.
-   */
+  /** How many descriptors are missing from the reserve, not counting the one that `refill` leaves free. */
   get missing(): number {
     this.refill();
     return Math.max(0, this.#wanted - this.#held.length - 1);
@@ -139,5 +126,5 @@ function isOut(error: unknown): boolean {
   return ["EMFILE", "ENFILE"].includes(errorName(error));
 }
 
-/** The reserve of this process. */
+/** The reserved file descriptors of this process. */
 export const spareDescriptors: SpareDescriptors = new SpareDescriptors();

@@ -4,8 +4,6 @@
  * Each read and write names its position in the file (`pread`, `pwrite`). This takes one system call. Moving a cursor
  * first would take a second call, and calls that share a cursor could disturb each other. Everything is synchronous
  * except syncs, which wait for the device.
- *
- * @module
  */
 
 import * as fs from "node:fs";
@@ -26,10 +24,7 @@ function syncError({ message }: Error, path: string): DiskError {
   return new DiskError("io", path, message);
 }
 
-/**
- * Make a system call on a file. If no file descriptor is left, close a reserved descriptor and make the call again.
- * If the call fails, throw a {@link DiskError}.
- */
+/** Make a system call on a file, if necessary with a reserved file descriptor. Throws a {@link DiskError}. */
 function make<T>(path: string, task: () => T, use: "read" | "write" = "write"): T {
   try {
     return spareDescriptors.use(use, task);
@@ -114,7 +109,7 @@ export class RealDisk implements Disk {
     // O_NOFOLLOW alone is not enough. If Deno's file permission is restricted, Deno itself follows symbolic links
     // when it checks the permission.
     if (make(path, () => fs.lstatSync(path, { throwIfNoEntry: false }))?.isSymbolicLink()) {
-      throw new DiskError("denied", path, "a symbolic link; data files are not followed elsewhere");
+      throw new DiskError("denied", path, "this is a symbolic link; a data file must be a regular file");
     }
     const { O_CREAT, O_EXCL, O_NOFOLLOW, O_RDONLY, O_RDWR } = fs.constants;
     const flags = (options.write ? O_RDWR : O_RDONLY) | (options.create ? O_CREAT : 0) |
@@ -123,10 +118,7 @@ export class RealDisk implements Disk {
   }
 
   list(directory: string): string[] {
-    return make(
-      directory,
-      () => Array.from(Deno.readDirSync(directory), (entry) => entry.name).sort(),
-    );
+    return make(directory, () => Array.from(Deno.readDirSync(directory), (entry) => entry.name).sort());
   }
 
   exists(path: string): boolean {
@@ -173,7 +165,7 @@ export class RealDisk implements Disk {
     });
   }
 
-  /** See {@link Disk.lock}. This is an advisory lock of the system, which always ends with the process. */
+  /** See {@link Disk.lock}. When the process ends, the operating system releases this advisory lock. */
   lock(path: string): Lock {
     const file = make(
       path,
@@ -182,7 +174,7 @@ export class RealDisk implements Disk {
     let held = make(path, () => file.tryLockSync(true));
     if (!held) {
       file.close();
-      throw new DiskError("locked", path, "another process holds it");
+      throw new DiskError("locked", path, "another process has locked this file");
     }
     const release = () => {
       if (!held) return;

@@ -1,17 +1,10 @@
-/**
- * Keeps a server of `node:net` or `node:http` reachable.
- *
- * @module
- */
+/** Keeps a server of `node:net` or `node:http` reachable. */
 
 import type { ListenOptions, Server, Socket } from "node:net";
 import type { Network } from "../environment.ts";
 import { RealClock } from "./clock.ts";
 
-/**
- * If nobody has connected to the server for `QUIET_MS`, this process opens a test connection to it. The server must
- * accept this connection within `CALL_MS`.
- */
+/** If nobody has connected for `QUIET_MS`, this process connects to its server, which must accept within `CALL_MS`. */
 const QUIET_MS = 5_000;
 const CALL_MS = 1_000;
 
@@ -19,13 +12,9 @@ const clock = new RealClock();
 
 /**
  * Keep a server reachable. With Deno 2.9, a server that once had no file descriptor left for a connection may never
- * accept a connection again. To notice this, the process connects to its own server when nobody else has connected
- * for a while. If the server does not accept this test connection, the server is closed and listens again. Call the
- * returned function to stop these checks.
- *
- * @param address the address where the server listens
- * @param network connects to the server
- * @param most if there are more connections than this, the oldest one is closed
+ * accept a connection again. So this process connects to its own server when nobody else has connected for a while. If
+ * this test connection is not accepted, the server is closed and listens again. If there are more than `most`
+ * connections, the oldest one is closed. Call the returned function to stop these checks.
  */
 export function guard(
   server: Server,
@@ -41,14 +30,14 @@ export function guard(
     socket.once("close", () => connections.delete(socket));
     if (connections.size > most) connections.values().next().value!.destroy();
   });
-  server.on("error", () => {}); // no file descriptor was left
+  server.on("error", () => {}); // ignore it: no file descriptor was left for a connection
   const { host, port } = address;
   const own = { host: host === "0.0.0.0" ? "127.0.0.1" : host === "::" ? "::1" : host, port };
   const look = () => {
     if (!hasHeard) {
       network.connect(own, CALL_MS).then(
         (call) => call.close(),
-        // Without a free descriptor or port this call says nothing about the server.
+        // If this process has no free descriptor or port, the test says nothing about the server.
         ({ code }) => void (hasHeard ||= code === "exhausted"),
       );
       timer = clock.after(CALL_MS, () => {

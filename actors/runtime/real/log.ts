@@ -1,15 +1,10 @@
 /**
  * Writes the log with LogTape.
  *
- * LogTape has one configuration for the process, but every node has a log level of its own, and a process may run
- * several nodes. So a {@link realLog} drops the lines below the level of its node, and gives all other lines to the
- * logger `["denamo", node]`. The application configures LogTape, and so decides where the lines go. A process
- * without a LogTape configuration, such as the CLI, calls {@link logToStderr}. Without a configuration and without
- * this call, nothing is written.
- *
- * Lines with the field `audit` are written at every level except `silent`.
- *
- * @module
+ * LogTape has one configuration for the process, but a process may run several nodes, each with a log level of its own.
+ * So a {@link realLog} drops the lines below the level of its node, and gives all other lines to the logger
+ * `["denamo", node]`. The application configures LogTape, and so decides where the lines go. A process without such a
+ * configuration, such as the CLI, calls {@link logToStderr}; otherwise nothing is written.
  */
 
 import { configureSync, getConfig, getLogger, type LogRecord } from "@logtape/logtape";
@@ -25,7 +20,7 @@ export type LogFormat = "text" | "json";
 
 const RANK: Readonly<Record<LogLevel, number>> = { debug: 0, info: 1, warn: 2, error: 3, silent: 4 };
 
-/** Create the log of one node. It drops lines below `level`, except those with the field `audit`. */
+/** Create the log of one node. It drops lines below `level`, but keeps security events: lines with an `audit` field. */
 export function realLog(node: string, level: LogLevel): Log {
   return createLog((lineLevel, message, fields) => {
     const isAudit = fields["audit"] !== undefined && level !== "silent";
@@ -104,9 +99,8 @@ function droppedLines(record: LogRecord, count: number): LogRecord {
 }
 
 /**
- * Write the log of all nodes in this process to standard error, unless the application has configured LogTape
- * itself. Only the first call has an effect. If `write` returns false, the line is dropped, and a later line says
- * how many were dropped.
+ * Write the log of all nodes in this process to standard error, unless LogTape is already configured. If `write`
+ * returns false, the line is dropped, and a later line says how many were dropped.
  */
 export function logToStderr(
   format: LogFormat,

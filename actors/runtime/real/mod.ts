@@ -1,8 +1,4 @@
-/**
- * The real environment: implements {@link Environment} with Deno and the built-in modules of Node.
- *
- * @module
- */
+/** The real environment: implements {@link Environment} with Deno and the built-in modules of Node. */
 
 import type { Environment } from "../environment.ts";
 import { RealClock } from "./clock.ts";

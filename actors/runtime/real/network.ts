@@ -1,8 +1,4 @@
-/**
- * TCP connections.
- *
- * @module
- */
+/** TCP connections. */
 
 import {
   type Connection,
@@ -103,10 +99,9 @@ function adopt(socket: Deno.Conn<Deno.NetAddr>): RealConnection {
 }
 
 /**
- * Whether a socket is connected to itself. This can happen if a process connects to a port of its own machine on
- * which nobody listens. The kernel chooses a port for the connecting side. If it chooses the same port, the
- * connection succeeds (TCP's simultaneous open). Linux chooses ports from 32768 upwards. A node tries again and again
- * to connect to a member that is down, so for such a port this will happen some day.
+ * Whether a socket is connected to itself. This can happen if a process connects to a port of its own machine on which
+ * nobody listens: if the kernel chooses the same port for the connecting side, the connection succeeds (TCP's
+ * simultaneous open). A node tries again and again to connect to a member that is down, so this will happen some day.
  */
 function isToItself({ localAddr, remoteAddr }: Deno.TcpConn): boolean {
   return localAddr.port === remoteAddr.port && localAddr.hostname === remoteAddr.hostname;
@@ -116,11 +111,7 @@ function isToItself({ localAddr, remoteAddr }: Deno.TcpConn): boolean {
 type Secure = (socket: Deno.TcpConn, signal: AbortSignal) => Promise<Deno.Conn<Deno.NetAddr>>;
 
 export class RealNetwork implements Network {
-  readonly #secure: Secure;
-
-  constructor(secure: Secure = (socket) => Promise.resolve(socket)) {
-    this.#secure = secure;
-  }
+  constructor(readonly secure: Secure = (socket) => Promise.resolve(socket)) {}
 
   listen(endpoint: Endpoint): Promise<Listener> {
     try {
@@ -150,7 +141,7 @@ export class RealNetwork implements Network {
         throw new NetworkError("refused", `nobody listens on ${where}`);
       }
       tune(socket);
-      return adopt(await this.#secure(socket, abort.signal));
+      return adopt(await this.secure(socket, abort.signal));
     } catch (error) {
       if (abort.signal.aborted) {
         throw new NetworkError("timeout", `${where} did not answer in ${timeoutMs} ms`);

@@ -8,22 +8,17 @@
  *
  * An honest client may have the same address as an attacker. So the newest connection of an address begins its
  * handshake first: the client does not wait behind all the older connections of the attacker.
- *
- * @module
  */
 
 import type { Clock, Timer } from "../environment.ts";
 import { LIMITS } from "../limits.ts";
 
-/** A connection whose other side has not yet shown the cluster's secret. */
+/** A connection whose other side has not yet proved who it is. */
 export interface Newcomer {
   readonly host: string;
   /** Called when the handshake may begin. */
   begin(): void;
-  /**
-   * Close this connection, to make room for another connection. The implementation must call
-   * {@link Newcomers.remove}.
-   */
+  /** Close this connection, to make room for another one. This must call {@link Newcomers.remove}. */
   close(): void;
 }
 
@@ -36,20 +31,14 @@ interface Origin {
   timer: Timer | null;
 }
 
-/** All connections whose other side has not yet shown the cluster's secret. */
+/** All connections whose other side has not yet proved who it is. */
 export class Newcomers {
-  readonly #clock: Pick<Clock, "now" | "after">;
   readonly #origins = new Map<string, Origin>();
   #count = 0;
 
-  constructor(clock: Pick<Clock, "now" | "after">) {
-    this.#clock = clock;
-  }
+  constructor(readonly clock: Pick<Clock, "now" | "after">) {}
 
-  /**
-   * Add a new connection. Its handshake begins at once, unless too many handshakes with the same address are under
-   * way. Then it begins later.
-   */
+  /** Add a new connection. Its handshake begins now, or later if its address has too many handshakes under way. */
   add(newcomer: Newcomer): void {
     if (this.#count >= LIMITS.newcomers) this.makeRoom();
     const name = networkOf(newcomer.host);
@@ -67,7 +56,7 @@ export class Newcomers {
     const origin = this.#origins.get(name);
     if (!origin) return;
     if (origin.begun.delete(newcomer)) {
-      if (hasFailed) origin.failedUntil.push(this.#clock.now() + LIMITS.failedHandshakeMs);
+      if (hasFailed) origin.failedUntil.push(this.clock.now() + LIMITS.failedHandshakeMs);
     } else {
       const at = origin.waiting.indexOf(newcomer);
       if (at < 0) return;
@@ -78,9 +67,8 @@ export class Newcomers {
   }
 
   /**
-   * Close one connection from the address that has the most connections: the one that has waited longest for its
-   * handshake to begin. If all handshakes of this address have begun, close the connection whose handshake began
-   * first. Returns false if there are no connections.
+   * Close a connection from the address with the most connections: the one that has waited longest for its handshake.
+   * If none waits, close the one whose handshake began first. Returns false if there are no connections.
    */
   makeRoom(): boolean {
     let most: Origin | null = null;
@@ -98,13 +86,10 @@ export class Newcomers {
     this.#origins.clear();
   }
 
-  /**
-   * Begin as many waiting handshakes of one address as the limit allows. The newest connection comes first, because
-   * an older client may have given up.
-   */
+  /** Begin as many handshakes of one address as the limit allows, newest first: an older client may have given up. */
   #beginNext(name: string, origin: Origin): void {
     const { waiting, begun, failedUntil } = origin;
-    const now = this.#clock.now();
+    const now = this.clock.now();
     while (failedUntil.length > 0 && failedUntil[0]! <= now) failedUntil.shift();
     while (waiting.length > 0 && begun.size + failedUntil.length < LIMITS.handshakesPerAddress) {
       const next = waiting.pop()!;
@@ -112,7 +97,7 @@ export class Newcomers {
       next.begin();
     }
     if (failedUntil.length > 0) {
-      origin.timer ??= this.#clock.after(failedUntil[0]! - now, () => {
+      origin.timer ??= this.clock.after(failedUntil[0]! - now, () => {
         origin.timer = null;
         this.#beginNext(name, origin);
       });
@@ -124,10 +109,7 @@ function sizeOf({ waiting, begun }: Origin): number {
   return waiting.length + begun.size;
 }
 
-/**
- * The part of an IP address to which the limit applies. For IPv6 it is the first half, because a single machine can
- * use all addresses that differ only in the second half.
- */
+/** The network of an address. For IPv6 it is the first half, because one machine may use all addresses of a network. */
 function networkOf(host: string): string {
   if (!host.includes(":")) return host;
   if (host.includes(".")) return host.slice(host.lastIndexOf(":") + 1); // an IPv4 address in IPv6 notation

@@ -62,7 +62,7 @@ Deno.test("newcomers: an address with many failed handshakes has to wait, other 
   assertEquals(scene.news(), ["neighbour"]);
 });
 
-Deno.test("newcomers: a successful handshake frees its place at once for the newest connection", () => {
+Deno.test("newcomers: when a handshake succeeds, the newest waiting connection takes its place at once", () => {
   const scene = new Scene();
   const begun = Array.from({ length: PLACES }, () => scene.come("first", "10.0.0.1"));
   scene.news();

@@ -1,10 +1,7 @@
 /**
- * The network of a client in Node and Bun, which have no `Deno.connect`.
- *
- * Deno does not use this file, because its own sockets are faster. `deno task npm` puts this file in the place of
- * `network.ts` and `secure_network.ts`, so it also exports a class under each of their names.
- *
- * @module
+ * The network of a client in Node and Bun, which have no `Deno.connect`. Deno does not use this file, because its own
+ * sockets are faster. In the npm package, this file replaces `network.ts` and `secure_network.ts`. So it also exports
+ * its class under the names of the classes in these two files.
  */
 
 import { once } from "node:events";

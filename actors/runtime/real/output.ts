@@ -1,12 +1,9 @@
 /**
  * Writes to standard output and standard error without blocking the process.
  *
- * A pipe holds 64 KiB. If the program at the other end (a pager, a log shipper) stops reading, the pipe becomes
- * full, and the next write blocks. A normal write would block the whole process, which then answers no client, no
- * member and no signal. Here a separate thread does the write. Text that comes in the meantime is collected, and
- * dropped when it exceeds a limit.
- *
- * @module
+ * If the program at the other end of a pipe (a pager, a log shipper) stops reading, the pipe becomes full. A normal
+ * write would then block the whole process, which would answer no client, no member and no signal. Here a separate
+ * thread does the write. Text that comes in the meantime is collected, and dropped when it exceeds a limit.
  */
 
 import { encodeUtf8 } from "../bytes.ts";
@@ -19,7 +16,6 @@ export interface OutputStream {
 }
 
 export class Output {
-  readonly #stream: OutputStream;
   #waiting: Uint8Array[] = [];
   /** How many bytes the stream has not accepted yet. */
   #waitingBytes = 0;
@@ -28,14 +24,9 @@ export class Output {
   #written: Promise<void> = Promise.resolve();
   #isClosed = false;
 
-  constructor(stream: OutputStream) {
-    this.#stream = stream;
-  }
+  constructor(readonly stream: OutputStream) {}
 
-  /**
-   * Write text as soon as the stream accepts it. If too much text is already waiting, drop the new text and return
-   * false.
-   */
+  /** Write text as soon as the stream accepts it. If too much text is already waiting, drop it and return false. */
   write(text: string): boolean {
     if (this.#isClosed) return true; // the program that read the stream has ended
     const bytes = encodeUtf8(text);
@@ -59,7 +50,7 @@ export class Output {
     this.#isWriting = true;
     for (let bytes = this.#waiting.shift(); bytes && !this.#isClosed; bytes = this.#waiting.shift()) {
       try {
-        for (let at = 0; at < bytes.length;) at += await this.#stream.write(bytes.subarray(at));
+        for (let at = 0; at < bytes.length;) at += await this.stream.write(bytes.subarray(at));
       } catch (error) {
         // Stop writing if the program that read the pipe has ended. After another error, such as a full disk, a
         // later write may succeed.
@@ -67,7 +58,7 @@ export class Output {
       }
       this.#waitingBytes -= bytes.length;
     }
-    this.#isWriting = false; // no await between the loop and this line, or new text could be left unwritten
+    this.#isWriting = false; // an `await` before this line could leave new text unwritten
   }
 }
 

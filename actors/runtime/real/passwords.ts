@@ -3,8 +3,6 @@
  *
  * Passwords are random and too long to guess, so one round of a hash is enough. A slow hash protects passwords
  * that people invent. Here it would gain nothing, and strangers could keep a node busy by sending wrong passwords.
- *
- * @module
  */
 
 import { createHmac, randomBytes } from "node:crypto";
@@ -20,7 +18,7 @@ export function verifierOf(password: string): string {
 
 /**
  * Whether `password` is the one for which `verifier` was created. If there is no such user, pass an empty verifier:
- * no password matches it, and the check takes just as long.
+ * no password matches an empty verifier, and the check takes as long as for a user who exists.
  */
 export function isRight(password: string, verifier: string): boolean {
   const [, salt = "", hash = ""] = verifier.split("$");

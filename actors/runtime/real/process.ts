@@ -1,8 +1,4 @@
-/**
- * This process and its machine: paths, temporary directories, and how much processor time and memory it uses.
- *
- * @module
- */
+/** This process and its machine: paths, temporary directories, and how much processor time and memory it uses. */
 
 import { resolve } from "node:path";
 import { cpuUsage, memoryUsage } from "node:process";

@@ -1,8 +1,4 @@
-/**
- * Real random numbers: fast ones for jitter and choices, secure bytes for ids and secrets.
- *
- * @module
- */
+/** Real random numbers: fast ones for jitter and choices, secure bytes for ids and secrets. */
 
 import type { Random } from "../environment.ts";
 

@@ -5,13 +5,12 @@
  * client at once, and a handshake that never ends keeps its file descriptor even after the connection is closed. So a
  * thousand silent connections would make a node unreachable. Second, connections from `Deno.listenTls` have no
  * `setNoDelay`, so the system would send the end of a large answer 40 ms late.
- *
- * @module
  */
 
 import { type AddressInfo, createServer, type Server, type Socket } from "node:net";
 import { createSecureContext, type SecureContext, TLSSocket } from "node:tls";
 import { timingSafeEqual } from "@std/crypto/timing-safe-equal";
+import { decodeUtf8, equalBytes } from "../bytes.ts";
 import {
   type Connection,
   type Endpoint,
@@ -21,12 +20,12 @@ import {
   NetworkError,
 } from "../environment.ts";
 import { LIMITS } from "../limits.ts";
-import { AcceptedConnection } from "./accepted_connection.ts";
 import { RealClock } from "./clock.ts";
-import type { Credentials, Login } from "./credentials.ts";
+import { type Credentials, type Login, NO_PASS, PASS_BYTES } from "./credentials.ts";
 import { spareDescriptors } from "./descriptors.ts";
 import { guard } from "./guard.ts";
 import { type Newcomer, Newcomers } from "./newcomers.ts";
+import { SocketConnection } from "./socket_connection.ts";
 import { asNetworkError } from "./system_calls.ts";
 
 const clock = new RealClock();
@@ -36,7 +35,7 @@ export type LogIn = (login: Login) => object | null;
 
 export interface SecureListenerOptions {
   readonly endpoint: Endpoint;
-  /** The first credentials of this process. {@link SecureListener.renew} replaces them. */
+  /** The credentials of this process, until {@link SecureListener.renew} replaces them. */
   readonly credentials: Credentials;
   /** Lets the listener connect to itself, to check that it accepts connections. */
   readonly network: Pick<Network, "connect">;
@@ -44,23 +43,66 @@ export interface SecureListenerOptions {
   readonly logIn: LogIn;
 }
 
-/** A listener that accepts a connection only after the other side has shown a valid pass or password. */
+/** A connection that this process has accepted. */
+class AcceptedConnection extends SocketConnection {
+  readonly pass = new Uint8Array(PASS_BYTES);
+  /** The name and password of a user, if the other side has sent them. Null if it has sent a token instead. */
+  login: Login | null = null;
+  user: object | undefined;
+  onClose: () => void = () => {};
+
+  constructor(remote: Endpoint, socket: TLSSocket) {
+    super(remote, socket);
+    socket.on("close", () => {
+      spareDescriptors.refill();
+      this.onClose();
+    });
+  }
+
+  /**
+   * Read what the other side must send first: a token (`pass`) derived from the cluster's secret, or the name and
+   * password of a user. Returns false if the connection ends too early.
+   */
+  async receivePass(): Promise<boolean> {
+    if (!await this.#fill(this.pass)) return false;
+    if (!equalBytes(this.pass, NO_PASS)) return true;
+    const [name, password] = [await this.#receiveText(), await this.#receiveText()];
+    if (name === null || password === null) return false;
+    this.login = { name, password };
+    return true;
+  }
+
+  async #receiveText(): Promise<string | null> {
+    const length = new Uint8Array(2);
+    if (!await this.#fill(length)) return null;
+    const text = new Uint8Array(Math.min(LIMITS.nameBytes, length[0]! << 8 | length[1]!));
+    return await this.#fill(text) ? decodeUtf8(text) : null;
+  }
+
+  async #fill(bytes: Uint8Array): Promise<boolean> {
+    for (let at = 0; at < bytes.length;) {
+      const count = await this.read(bytes.subarray(at));
+      if (count === null) return false;
+      at += count;
+    }
+    return true;
+  }
+}
+
+/** Accepts a connection only if the other side proves that it knows the cluster's secret or a user's password. */
 export class SecureListener implements Listener {
   readonly endpoint: Endpoint;
   onClose: () => void = () => {};
   readonly #options: SecureListenerOptions;
   readonly #newcomers = new Newcomers(clock);
-  /** All open connections whose other side has shown a valid pass or password. */
+  /** All open connections whose other side has proved that it knows the secret or a user's password. */
   readonly #connections = new Set<AcceptedConnection>();
   /** The accepted connections that wait until {@link SecureListener.accept} is called. */
   readonly #arrived: AcceptedConnection[] = [];
   readonly #server: Server;
   readonly #unguard: () => void;
   #passes!: readonly Uint8Array[];
-  /**
-   * Maps each server name that a client may ask for to the TLS context with its certificate. If a client asks for
-   * any other name, the first context is used.
-   */
+  /** Maps the server name that a client asks for to a TLS context. For any other name, the first context is used. */
   #contexts: ReadonlyMap<string, SecureContext> = new Map();
   #problem: NetworkError | null = null;
   #isOpen = true;
@@ -104,7 +146,7 @@ export class SecureListener implements Listener {
     }
   }
 
-  /** Use new certificates from now on, and close connections whose pass is no longer valid. */
+  /** Use new certificates from now on, and close connections that were made with a secret that is no longer valid. */
   renew({ certificates, passes }: Credentials): void {
     this.#contexts = new Map(
       certificates.map(({ name, certificate: cert, key }) => [
@@ -132,7 +174,7 @@ export class SecureListener implements Listener {
 
   #onConnection(socket: Socket): void {
     const { remoteAddress: host, remotePort: port } = socket;
-    socket.on("error", () => {}); // the socket is then closed
+    socket.on("error", () => {}); // after an error, the socket closes itself
     if (host === undefined || port === undefined) return void socket.destroy(); // the connection was already reset
     if (!spareDescriptors.keepOneFree() && !this.#newcomers.makeRoom()) {
       socket.destroy();
@@ -184,7 +226,7 @@ export class SecureListener implements Listener {
     this.#options.log?.info("refused a connection", { audit: "refusal", remote, code: "stranger", message });
   }
 
-  /** Wait for the pass or password. Returns why the connection is refused, or null if it is accepted. */
+  /** Check what the other side sends to prove who it is. Returns why the connection is refused; null if accepted. */
   async #refusalOf(connection: AcceptedConnection): Promise<string | null> {
     if (!await connection.receivePass()) return "it hung up";
     const { pass, login } = connection;

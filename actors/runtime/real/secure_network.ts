@@ -1,15 +1,11 @@
 /**
  * Connections between processes that know a cluster's secret.
  *
- * Every connection uses TLS. The process that connects accepts only a certificate that is derived from the secret
- * (see `credentials.ts`). So nobody can stand between two nodes and read, change or forward their messages. Then
- * the process that connects proves that it knows the secret too: it sends a pass, which is also derived from the
- * secret. This does not reveal the pass to strangers, because the other side has already proved that it knows the
- * secret.
- *
- * A client certificate would prove the same, but it would cost a second signature in every handshake.
- *
- * @module
+ * Every connection uses TLS. The process that connects accepts only a certificate that is derived from the secret (see
+ * `credentials.ts`). So nobody can stand between two nodes and read, change or forward their messages. Then the process
+ * that connects proves that it knows the secret too: it sends a token, which is also derived from the secret. No
+ * stranger gets this token, because the other side has already proved that it knows the secret. A client certificate
+ * would prove the same, but it would cost a second signature in every handshake.
  */
 
 import type { Connection, Endpoint, Listener, Log, Network } from "../environment.ts";
@@ -23,7 +19,7 @@ import { handshakeError } from "./system_calls.ts";
 export class SecureNetwork implements Network {
   readonly #listeners = new Set<SecureListener>();
   readonly #log: Pick<Log, "info"> | undefined;
-  /** Maps each connection that this process has opened to the pass that it sent. */
+  /** Maps each connection that this process has opened to the token with which the process proved who it is. */
   readonly #dialled = new Map<Connection, Uint8Array>();
   /** Finds the user with a name and password. Until this function is set, no user can log in. */
   logIn: LogIn = () => null;
@@ -43,7 +39,7 @@ export class SecureNetwork implements Network {
     return this.#credentials.authorities[0]!;
   }
 
-  /** Replace the credentials. Connections that were made with a pass that is no longer valid are closed. */
+  /** Replace the credentials. Connections that were made with a secret that is no longer valid are closed. */
   renew(credentials: Credentials): void {
     for (const [connection, pass] of this.#dialled) {
       if (!credentials.passes.some((other) => equalBytes(other, pass))) connection.close();
@@ -68,10 +64,7 @@ export class SecureNetwork implements Network {
   async connect(endpoint: Endpoint, timeoutMs: number): Promise<Connection> {
     const { authorities, name, passes: [pass] } = this.#credentials;
     const network = new RealNetwork(async (socket, signal) => {
-      const secured = await Deno.startTls(socket, {
-        hostname: name,
-        caCerts: [...authorities],
-      });
+      const secured = await Deno.startTls(socket, { hostname: name, caCerts: [...authorities] });
       const close = () => secured.close();
       signal.addEventListener("abort", close);
       try {

@@ -1,8 +1,4 @@
-/**
- * A connection over a socket of `node:net` or `node:tls`.
- *
- * @module
- */
+/** A connection over a socket of `node:net` or `node:tls`. */
 
 import type { Socket } from "node:net";
 import { type Connection, type Endpoint, NetworkError } from "../environment.ts";
@@ -12,17 +8,13 @@ import { asNetworkError } from "./system_calls.ts";
 const WRITE_BYTES = 64 * 1024;
 
 export class SocketConnection implements Connection {
-  readonly remote: Endpoint;
-  readonly #socket: Socket;
   #problem: Error | null = null;
   #hasEnded = false;
   #isOpen = true;
   #wake = () => {};
 
-  /** The socket may still be connecting. Its errors are handled from now on. */
-  constructor(remote: Endpoint, socket: Socket) {
-    this.remote = remote;
-    this.#socket = socket;
+  /** Create a connection over `socket`, which may still be connecting. The connection handles the socket's errors. */
+  constructor(readonly remote: Endpoint, readonly socket: Socket) {
     socket.setNoDelay(true);
     socket.on("readable", () => this.#wake());
     socket.on("error", (error) => this.#problem = error);
@@ -32,7 +24,7 @@ export class SocketConnection implements Connection {
 
   async read(into: Uint8Array): Promise<number | null> {
     while (this.#isOpen) {
-      const bytes: Uint8Array | null = this.#socket.read(Math.min(into.length, this.#socket.readableLength));
+      const bytes: Uint8Array | null = this.socket.read(Math.min(into.length, this.socket.readableLength));
       if (bytes !== null) {
         into.set(bytes);
         return bytes.length;
@@ -44,11 +36,11 @@ export class SocketConnection implements Connection {
     return null;
   }
 
-  /** See {@link Connection.write}. Resolves when the system has taken the bytes. */
+  /** See {@link Connection.write}. Resolves when the operating system has taken the bytes. */
   write(bytes: Uint8Array): Promise<number> {
     const some = bytes.subarray(0, WRITE_BYTES);
     return new Promise((resolve, reject) => {
-      this.#socket.write(some, (error) => {
+      this.socket.write(some, (error) => {
         if (!error) return resolve(some.length);
         reject(
           this.#isOpen
@@ -62,7 +54,7 @@ export class SocketConnection implements Connection {
   close(): void {
     if (!this.#isOpen) return;
     this.#isOpen = false;
-    this.#socket.destroy();
+    this.socket.destroy();
     this.#wake();
   }
 

@@ -1,21 +1,13 @@
 /**
- * The meaning of the errors of the operating system.
- *
- * There are many errors, but they have only four meanings:
- *
- * - A connection has ended. Other connections are not affected.
- * - No file descriptor or no memory is left now. Nothing is broken, and the same call can succeed later.
- * - An address or a path does not exist, is already in use, or may not be accessed.
- * - The disk is full, read-only or broken. A file error that is not listed here means that the disk is broken.
- *
- * The simulated network and disk return the same codes.
- *
- * @module
+ * The meaning of the errors of the operating system. There are many errors, but they have only four meanings: a
+ * connection has ended; no file descriptor or memory is left now, and the same call can succeed later; an address or a
+ * path does not exist, is in use, or may not be accessed; or the disk is full, read-only or broken. A file error that
+ * is not listed here means that the disk is broken. The simulated network and disk return the same codes.
  */
 
 import { type DiskErrorCode, NetworkError, type NetworkErrorCode } from "../environment.ts";
 
-/** Maps each of our error codes to the names of the system errors that it stands for. */
+/** Maps each error code of denamo to the names of the system errors that it stands for. */
 type Meanings<Code extends string> = { readonly [C in Code]?: readonly string[] };
 
 /** Temporary errors: no file descriptor or memory was left, or a signal interrupted the call. */
@@ -23,8 +15,8 @@ const NOT_NOW = ["EMFILE", "ENFILE", "ENOMEM", "ENOBUFS", "EAGAIN", "EINTR"];
 
 /**
  * Errors that mean that a connection has ended. `accept` also fails with these errors, if a new connection ends
- * before it is accepted. Linux then reports the network error of that connection. If the connection was reset, the
- * system no longer knows its address (ENOTCONN, on macOS EINVAL).
+ * before it is accepted: Linux reports the network error of that connection. After a reset, the system no longer knows
+ * the address of the connection, and reports ENOTCONN, or EINVAL on macOS.
  */
 const HUNG_UP = [
   ...["ECONNRESET", "ECONNABORTED", "EPIPE", "ENOTCONN", "EINVAL", "EPROTO", "ENOPROTOOPT", "EOPNOTSUPP"],
@@ -87,7 +79,7 @@ export function handshakeError(error: unknown): NetworkError {
   return new NetworkError("failed", `${why} (${message})`);
 }
 
-/** The code for an error of a file call, except for syncs; `io` for unknown errors. */
+/** The code for an error of a file call; `io` for unknown errors. Not for failed syncs: their code is always `io`. */
 export function fileErrorCode(error: unknown): DiskErrorCode {
   return codeOf(FILE_ERRORS, error) ?? "io";
 }

@@ -1,16 +1,12 @@
 /** Talks to the node that has sent this page. */
 
-/** How long to wait before the page connects again. */
 const AGAIN_MS = 2_000;
 /** The connection counts as lost if no overview comes for this long. One is sent every three seconds. */
 const SILENT_MS = 9_000;
 
 /**
- * Ask the node. Rejects with an error whose message is for people.
- *
- * @param {string} path the path and the query after `/v1/`
- * @param {RequestInit} [options]
- * @returns {Promise<any>} the JSON in the answer; null if there is none
+ * Ask the node. `path` has the path after `/v1/` and the query. Resolves to the JSON in the answer, or to null if there
+ * is none. Rejects with an error whose message is for people.
  */
 export async function ask(path, options) {
   const headers = { accept: "application/json", ...options?.headers };
@@ -24,15 +20,9 @@ export async function ask(path, options) {
   throw Object.assign(new Error(message), { code });
 }
 
-export function change(path, options = {}) {
-  return ask(path, { method: "POST", ...options });
-}
-
 /**
- * Follow the cluster. While nobody sees the page, the stream is closed, because a browser allows only a few connections
- * to a node. `on.past` is called first after each connection.
- *
- * @param {{ past: (past: any) => void, overview: (overview: any) => void, lost: (isLost: boolean) => void }} on
+ * Follow the cluster. `on.past` is called first after each connection, then `on.overview` and `on.lost`. While nobody
+ * sees the page, the stream is closed, because a browser allows only a few connections to a node.
  */
 export function follow(on) {
   let source = null;

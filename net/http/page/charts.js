@@ -7,9 +7,6 @@ import { clock, counted, duration, number } from "./words.js";
 /** The ranges to choose from, in minutes. */
 const RANGES = [5, 30, 120, 600];
 
-/** @typedef {import("../../../actors/operator/overview.ts").Sample} Sample */
-/** @typedef {{ fromMs: number, toMs: number }} Range */
-
 /** `meaning` explains the figure in a sentence. */
 const CHARTS = [
   {
@@ -45,16 +42,12 @@ const CHARTS = [
 const SHORT = new Intl.NumberFormat("en", { notation: "compact" });
 /** The charts show at least this much time. */
 const LEAST_MS = 60_000;
-/** A chart shows at most this many points. */
 const MOST_POINTS = 180;
 
 /**
  * Returns the samples of a range. If there are many, neighbours are joined: the result has the longest of their
  * latencies, and the averages of their other figures.
- *
- * @param {readonly Sample[]} samples
- * @param {Range} range
- * @returns {Sample[]}
+ * @returns {import("../../../actors/operator/overview.ts").Sample[]}
  */
 export function thinned(samples, { fromMs, toMs }) {
   const stepMs = Math.max(1, (toMs - fromMs) / MOST_POINTS);
@@ -64,7 +57,7 @@ export function thinned(samples, { fromMs, toMs }) {
   return [...groups].map((some) => {
     const mean = (name) => some.reduce((sum, sample) => sum + sample[name], 0) / some.length;
     const latencies = some.flatMap(({ p99Ms }) => p99Ms ?? []);
-    const names = /** @type {const} */ (["reads", "writes", "failures", "hints", "repairs"]);
+    const names = ["reads", "writes", "failures", "hints", "repairs"];
     return {
       ...Object.fromEntries(names.map((name) => [name, mean(name)])),
       atMs: some.at(-1).atMs,
@@ -132,7 +125,6 @@ function nearest(news, atMs, withinMs) {
   return first && distance(first) <= withinMs ? first : null;
 }
 
-/** Whether a change is marked in the charts. */
 function isMarked({ kind }) {
   return kind !== "problem";
 }
@@ -257,7 +249,6 @@ function optionsOf({ lines }, element, props) {
   };
 }
 
-/** Mark the changes of members with a line and a symbol. */
 function drawMarks(plot, news, colour) {
   const { ctx, bbox: { left, top, width, height } } = plot;
   const unit = devicePixelRatio;

@@ -1,4 +1,4 @@
-import { matches, tagOf } from "../conditions.ts";
+import { matches, tagOf } from "../message.ts";
 import { type Route, route } from "../route.ts";
 import * as texts from "./texts.ts";
 
@@ -23,7 +23,7 @@ const POLICY =
   "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; " +
   "base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-/** The routes of the dashboard's files. Browsers keep a file, and ask each time whether it is still the same. */
+/** The routes of the dashboard's files. Browsers keep a file, and ask each time whether it has changed. */
 export function pageRoutes(): readonly Route[] {
   return Object.entries(FILES).map(([path, [type, text]]) => {
     const etag = tagOf(text);

@@ -3,18 +3,8 @@
 import { html, useEffect, useRef, useState } from "./preact.js";
 import { ask } from "./api.js";
 import { Mark } from "./ring.js";
-import {
-  clock,
-  duration,
-  fromBase64,
-  keyOf,
-  keyPath,
-  keyText,
-  piecesOf,
-  sentence,
-  size,
-  valueText,
-} from "./words.js";
+import { clock, duration, sentence, size } from "./words.js";
+import { fromBase64, keyOf, keyPath, keyText, piecesOf, valueText } from "./words.js";
 
 const ANSWERS = {
   "found": "has it",
@@ -26,19 +16,7 @@ const ANSWERS = {
   "silent": "does not answer",
 };
 
-/** Bytes that cannot be shown are written as `\xHH`, and look different. */
-export function KeyName({ name }) {
-  return html`<code class="key">${
-    piecesOf(name).map(({ text, isEscaped }) => isEscaped ? html`<span class="escaped">${text}</span>` : text)
-  }</code>`;
-}
-
-/**
- * Returns for each replica whether it has every write that any of the replicas has.
- *
- * @param {readonly { answer: string, version: readonly string[] }[]} replicas
- * @returns {(boolean | null)[]} null for a replica that has not shown its version
- */
+/** Returns whether each replica has every write that any of them has; null if it has not shown its version. */
 export function upToDate(replicas) {
   const parsed = replicas.map(({ version }) => new Map(version.map((entry) => entry.split(":"))));
   const newest = new Map();
@@ -122,7 +100,6 @@ async function valuesOf(name) {
   });
 }
 
-/** What a key with items is. */
 const ITEMS = { hash: "a hash", set: "a set", sortedSet: "a sorted set", items: "a list of items" };
 
 /** The type of a key's items, such as `hash`; null if it has none. In its partition, the key comes first. */
@@ -135,10 +112,12 @@ async function itemsOf(name, partition) {
 
 function Found({ found, marks, onPoint, onWritten }) {
   const { name, place, items, values: { values, context, error } } = found;
+  // Bytes that cannot be shown are written as `\xHH`, and look different.
+  const pieces = piecesOf(name).map(({ text, isEscaped }) =>
+    isEscaped ? html`<span class="escaped">${text}</span>` : text
+  );
   return html`
-    <h3>
-      <${KeyName} name=${name} />
-    </h3>
+    <h3><code class="key">${pieces}</code></h3>
     ${place.error
       ? html`<p class="warning">The replicas cannot be shown. ${place.error}</p>`
       : items

@@ -1,7 +1,7 @@
 /** The members, and the plans to change them. */
 
 import { html, useEffect, useRef, useState } from "./preact.js";
-import { ask, change } from "./api.js";
+import { ask } from "./api.js";
 import { Mark } from "./ring.js";
 import { compare } from "./ring_shape.js";
 import { Command, More } from "./verdict.js";
@@ -128,8 +128,6 @@ function Row({ member, mark, isAsked, pointed, onPoint, onPlan }) {
   `;
 }
 
-// --- plan, look, commit ----------------------------------------------------------------------------------------
-
 /** The changes. `act` is the text of the button. */
 const KINDS = {
   "join": { act: "Let it join" },
@@ -178,7 +176,7 @@ function Plan({ plan, members, onPlan }) {
   };
   const commit = async () => {
     try {
-      await change(`${path}&epoch=${seen.epoch}`);
+      await ask(`${path}&epoch=${seen.epoch}`, { method: "POST" });
       if (latest.current === path) onPlan(null);
     } catch (error) {
       if (error.code === "outdated-plan") await look();
@@ -249,7 +247,6 @@ function flowsOf(moves) {
   return [...pairs.values()].map((some) => ({ ...some[0], partitions: some.length }));
 }
 
-/** A port that no member uses. */
 function freePort(members) {
   return 1 + Math.max(3000, ...members.map(({ address }) => Number(address.split(":").at(-1))));
 }

@@ -7,7 +7,7 @@ import { copiesInWords, movesOf } from "./ring.js";
 import { stepsOf } from "./slow.js";
 import { actionOf } from "./verdict.js";
 
-Deno.test("page: each command that only changes the cluster has a button", () => {
+Deno.test("dashboard: a suggested command has a button if the page can run it", () => {
   const commands = CASES.flatMap(([, change]) => findProblems({ ...WELL, ...change }))
     .flatMap(({ help }) => help.map(({ command }) => command));
   const verbs = (isButton: boolean) =>
@@ -17,7 +17,7 @@ Deno.test("page: each command that only changes the cluster has a button", () =>
   assertEquals(actionOf("denamo force-remove 127.0.0.1:3003 -p 3001")?.member, "127.0.0.1:3003");
 });
 
-Deno.test("page: a replica that lacks a write of another replica is outdated", () => {
+Deno.test("dashboard: a replica is shown as outdated if it lacks a write that another replica has", () => {
   const replica = (answer: string, ...version: string[]) => ({ answer, version });
   const [a, b, c] = ["a:2 b:1", "a:2", "a:1 b:1"].map((version) => replica("found", ...version.split(" ")));
   assertEquals(upToDate([a!, b!, c!]), [true, false, false]);
@@ -25,7 +25,7 @@ Deno.test("page: a replica that lacks a write of another replica is outdated", (
   assertEquals(upToDate([replica("missing"), replica("missing")]), [true, true]);
 });
 
-Deno.test("page: it says for how many keys copies are missing", () => {
+Deno.test("dashboard: it says for which share of the keys copies are missing", () => {
   const members = ["a", "b", "c", "d"].map((id) => ({ id, address: id, zone: "z" }));
   const ring = { members, owners: [[0, 1, 2], [1, 2, 3], [2, 3, 0], [3, 0, 1]] };
   const say = (...away: string[]) => copiesInWords(ring, new Set(away));
@@ -34,7 +34,7 @@ Deno.test("page: it says for how many keys copies are missing", () => {
   assertEquals(say("a", "b", "c"), "For 25 % of the keys, no copy is available.");
 });
 
-Deno.test("page: additional copies for a new member come from all owners", () => {
+Deno.test("dashboard: if a partition gets an additional owner, the page shows that all other owners send data to it", () => {
   const flows = [{ from: "a", to: "b", partitions: 1 }, { from: null, to: "c", partitions: 3 }];
   const moves = movesOf({ flows, bytes: 80 }, true, ["a", "b", "c"]);
   assertEquals(moves.map(({ from, to, amount }) => [from, to, amount]), [
@@ -44,7 +44,7 @@ Deno.test("page: additional copies for a new member come from all owners", () =>
   ]);
 });
 
-Deno.test("page: the steps of a request stand below their parents, also if the clocks of nodes differ", () => {
+Deno.test("dashboard: each step of a traced request is shown below its parent step, even if the clocks of the nodes differ", () => {
   const span = (id: string, parentId: string | null, node: string, startMs: number, durationMs: number) => (
     { traceId: "t", id, parentId, name: id, node, startMs, durationMs, attributes: {}, error: null }
   );
@@ -62,7 +62,7 @@ Deno.test("page: the steps of a request stand below their parents, also if the c
   ]);
 });
 
-Deno.test("page: a chart with many samples shows averages, and the longest latency", () => {
+Deno.test("dashboard: a chart of many samples shows average counts and the longest latencies", () => {
   const samples = Array.from({ length: 3_600 }, (_, index) => (
     {
       atMs: 2_000 * index,

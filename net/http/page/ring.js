@@ -1,55 +1,32 @@
 /** The picture of the ring: which members have the copies of the keys, which are missing, and what moves. */
 
 import { html, useMemo } from "./preact.js";
-import {
-  anglesOf,
-  arcsOf,
-  bandOf,
-  bandPath,
-  chordPath,
-  chordRadius,
-  copiesOf,
-  middle,
-  placeOf,
-  point,
-  SIDE,
-  zonesOf,
-} from "./ring_shape.js";
+import { anglesOf, arcsOf, copiesOf, middle, placeOf, point, SIDE, zonesOf } from "./ring_shape.js";
+import { bandOf, bandPath, chordPath, chordRadius } from "./ring_shape.js";
 import { counted, size } from "./words.js";
 
 /** Up to this many members, each has its own colour and letter. In a larger cluster, each zone has a colour. */
 const MOST_COLOURS = 8;
 /** If there are more chords, they are drawn as thin lines. */
 const MOST_CHORDS = 16;
-/** The distance of labels from the middle. */
 const LABEL_RADIUS = 213;
 
-/**
- * The letters and colours of the members, by id. All parts of the page use them.
- *
- * @param {readonly import("./ring_shape.js").Member[]} members
- * @returns {Map<string, { letter: string, colour: string }>}
- */
+/** Maps the id of each member to its letter, and to the style with its colour. All parts of the page use them. */
 export function marksOf(members) {
   const sorted = members.toSorted((a, b) => a.address.localeCompare(b.address, "en", { numeric: true }));
   const zones = [...new Set(members.map(({ zone }) => zone))].sort();
   const isSmall = members.length <= MOST_COLOURS;
   return new Map(sorted.map(({ id, zone }, index) => [id, {
     letter: isSmall ? String.fromCharCode(65 + index) : "",
-    colour: `c${(isSmall ? index : zones.indexOf(zone)) % MOST_COLOURS}`,
+    colour: { "--colour": `var(--c${(isSmall ? index : zones.indexOf(zone)) % MOST_COLOURS})` },
   }]));
 }
 
 export function Mark({ mark, isAway = false }) {
-  return html`<span class=${`mark ${mark?.colour ?? ""} ${isAway ? "away" : ""}`}>${mark?.letter}</span>`;
+  return html`<span class=${`mark ${isAway ? "away" : ""}`} style=${mark?.colour}>${mark?.letter}</span>`;
 }
 
-/**
- * How many copies of the keys can be reached, as a sentence. `away` has the ids of members that are down.
- *
- * @param {import("./ring_shape.js").Ring} ring
- * @param {ReadonlySet<string>} away
- */
+/** How many copies of the keys can be reached, as a sentence. `away` has the ids of members that are down. */
 export function copiesInWords({ members, owners }, away) {
   const there = owners.map((list) => list.filter((index) => !away.has(members[index].id)).length);
   const copies = Math.max(...owners.map(({ length }) => length));
@@ -94,7 +71,7 @@ export function Ring({ ring, marks, members, change, plan, found, pointed, onPoi
           const isAway = away.has(id);
           return html`
             <path key=${id} d=${path} fill=${isAway ? "url(#away)" : null}
-              class=${`copies ${isAway ? "away" : marks.get(id).colour} ${faint(id)}`}
+              class=${`copies ${isAway ? "away" : ""} ${faint(id)}`} style=${marks.get(id).colour}
               onPointerEnter=${() => onPoint(id)} onPointerLeave=${() => onPoint(null)}>
               <title>${address}${isAway && ", which is away"}</title>
             </path>
@@ -174,11 +151,7 @@ function label(text, angle, style) {
 
 /**
  * The moves of a change or of a plan, as chords. While a cluster has too few members for all copies, a new member gets
- * additional copies, and nobody gives any up. Then the other owners share the work.
- *
- * @param {any} change
- * @param {boolean} isPlan
- * @param {readonly string[]} owners the ids of the members that have partitions
+ * additional copies, and nobody gives any up. Then the other `owners`, the members with partitions, share the work.
  * @returns {{ from: string, to: string, kind: string, weight: number, amount: number }[]}
  */
 export function movesOf(change, isPlan, owners) {
@@ -194,7 +167,6 @@ export function movesOf(change, isPlan, owners) {
   });
 }
 
-/** The hints that members keep for others, as chords. */
 function hintsOf(members) {
   const hints = members.flatMap(({ id, summary }) =>
     (summary?.hints ?? []).map(({ node: to, count, bytes: amount }) => (
@@ -252,10 +224,10 @@ function Place({ found: { partition, replicas }, arcs, angles, radius, marks, aw
     <path class="place" d=${bandPath(widened(place), { inner: radius + 2, outer: bandOf(0).outer + 8 })} />
     ${replicas.map(({ node }, index) => {
       const end = point(angles.get(node) ?? 0, radius - 18);
-      const style = away.has(node) ? "away" : marks.get(node)?.colour;
       return html`
         <path class="spoke" d="M240 240L${end.x} ${end.y}" />
-        <circle class=${`replica ${style}`} cx=${end.x} cy=${end.y} r="13" />
+        <circle class=${`replica ${away.has(node) ? "away" : ""}`} style=${marks.get(node)?.colour}
+          cx=${end.x} cy=${end.y} r="13" />
         <text class="order" x=${end.x} y=${end.y + 5}>${index + 1}</text>
       `;
     })}

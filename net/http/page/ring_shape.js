@@ -22,12 +22,7 @@ const BAND_GAP = 2;
 const FREE = 0.12;
 const MOST_GAP = 0.035;
 
-/**
- * Members of one zone stand together.
- *
- * @param {Ring} ring
- * @returns {Arc[]}
- */
+/** Members of one zone stand together. @param {Ring} ring @returns {Arc[]} */
 export function arcsOf({ members, owners }) {
   const byMember = Map.groupBy(owners.keys(), (partition) => owners[partition][0] ?? -1);
   const order = [...byMember.keys()].sort((a, b) => compare(members[a], members[b]));
@@ -82,7 +77,6 @@ export function middle({ from, to }) {
   return (from + to) / 2;
 }
 
-/** The path of a piece of a band. */
 export function bandPath({ from, to }, { inner, outer }) {
   // An SVG arc cannot go all the way round, so a whole circle is drawn as two halves.
   if (to - from > 1.999 * Math.PI) {
@@ -133,11 +127,7 @@ function middleAngle(from, to) {
   return from + way / 2;
 }
 
-/**
- * @param {readonly Arc[]} arcs
- * @param {number} partition
- * @returns {Span | null}
- */
+/** Returns the angles between which a partition lies; null if the ring does not have it. @returns {Span | null} */
 export function placeOf(arcs, partition) {
   for (const { runs } of arcs) {
     for (const { partitions, from, to } of runs) {

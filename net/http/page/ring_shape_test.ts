@@ -11,7 +11,7 @@ const rings = fc.integer({ min: 1, max: 30 }).chain((count) => {
   return fc.array(owners, { minLength: 1, maxLength: 64 }).map((owners) => ({ members, owners }));
 });
 
-Deno.test("page: the arcs fill the circle, and each partition has one place in the arc of its first owner", () => {
+Deno.test("dashboard: the arcs of the members fill the circle, and each partition lies within the arc of its first owner", () => {
   fc.assert(fc.property(rings, (ring) => {
     const arcs = arcsOf(ring);
     let at = 0;
@@ -34,13 +34,13 @@ Deno.test("page: the arcs fill the circle, and each partition has one place in t
   }));
 });
 
-Deno.test("page: neighbouring copies of a member are one shape, so that no line cuts its arc", () => {
+Deno.test("dashboard: neighbouring partitions with copies on the same member are drawn as one shape, without lines between them", () => {
   const members = ["a", "b", "c"].map((id) => ({ id, address: `${id}:1`, zone: "z" }));
   const paths = copiesOf(arcsOf({ members, owners: [[0, 1, 2], [0, 2, 1], [1, 0, 2]] }));
   assertEquals([...paths].map(([, path]) => path.match(/Z/g)!.length), [2, 3, 3]);
 });
 
-Deno.test("page: a member that owns all partitions is drawn as a whole circle", () => {
+Deno.test("dashboard: a member that owns all partitions is drawn as a whole circle", () => {
   const arcs = arcsOf({ members: [{ id: "a", address: "a:1", zone: "z" }], owners: [[0], [0]] });
   assertEquals(arcs.length, 1);
   assertEquals(bandPath(arcs[0]!, bandOf(0)).match(/Z/g)?.length, 2);

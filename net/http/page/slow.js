@@ -9,14 +9,10 @@ import { clock, duration, sentence } from "./words.js";
 
 const EVERY_MS = 5_000;
 
-/** @typedef {import("../../../actors/runtime/tracing.ts").Span} Span */
-
 /**
- * Returns the steps of a request, each below the step that contains it. The clocks of nodes differ a little, so a step
- * that seems to begin outside of its parent is moved into it.
- *
- * @param {readonly Span[]} spans
- * @returns {{ span: Span, depth: number, fromMs: number }[]} `fromMs` counts from the beginning of the request
+ * Returns the steps of a request, each below the step that contains it. `fromMs` counts from the beginning of the
+ * request. The clocks of nodes differ a little, so a step that seems to begin outside of its parent is moved into it.
+ * @returns {{ span: import("../../../actors/runtime/tracing.ts").Span, depth: number, fromMs: number }[]}
  */
 export function stepsOf(spans) {
   const ids = new Set(spans.map(({ id }) => id));
@@ -104,8 +100,8 @@ function Step({ step: { span, depth, fromMs }, mostMs, mark }) {
   return html`
     <li title=${[...facts, error].filter(Boolean).join("\n")}>
       <span style=${{ paddingLeft: `${depth}em` }}>${name} <small>${mark?.letter || node}</small></span>
-      <span class="lane"><span class=${`bar ${error === null ? mark?.colour ?? "" : "failed"}`}
-        style=${{ left: percent(fromMs), width: percent(durationMs) }} /></span>
+      <span class="lane"><span class=${`bar ${error === null ? "" : "failed"}`}
+        style=${{ ...mark?.colour, left: percent(fromMs), width: percent(durationMs) }} /></span>
       <span class="figure">${duration(durationMs)}</span>
     </li>
   `;

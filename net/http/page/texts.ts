@@ -1,8 +1,6 @@
 /**
- * The files of the dashboard as text, so that the program serves them without a disk.
- *
- * No other module of the package imports text. The registry JSR refuses such imports
- * (https://github.com/jsr-io/jsr/issues/1478), so `tests/publish.ts` publishes a module with the texts themselves.
+ * The files of the dashboard as text, so that the program serves them without a disk. The registry JSR refuses such
+ * imports (https://github.com/jsr-io/jsr/issues/1478), so `tests/publish.ts` publishes a module with the texts instead.
  */
 
 export { default as uplot } from "uplot/dist/uPlot.iife.min.js" with { type: "text" };

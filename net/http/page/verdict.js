@@ -1,7 +1,7 @@
 /** The first part of the page: whether all is well, and if not, what is wrong and what to do. */
 
 import { html, useState } from "./preact.js";
-import { change } from "./api.js";
+import { ask } from "./api.js";
 import { copiesInWords } from "./ring.js";
 import { clock, counted, duration, sentence, size } from "./words.js";
 
@@ -52,10 +52,12 @@ export function Verdict({ overview, ring, onPlan }) {
   const copies = ring === null ? "" : copiesInWords(ring, away);
   const shown = isWhole ? problems : problems.slice(0, FEW);
   const alive = members.length - away.size;
+  const all = members.length;
+  const healthy = all === 1 ? "The only member is alive." : `All ${all} members are alive.`;
   return html`
     <section class="verdict" aria-labelledby="verdict">
       <h1 id="verdict" aria-live="polite"><${Severity} severity=${severity} /> ${HEADINGS[severity]}</h1>
-      <p class="lead">${MEANINGS[severity] ?? everyone(members.length)} ${copies}</p>
+      <p class="lead">${MEANINGS[severity] ?? healthy} ${copies}</p>
       ${change && html`<${Change} change=${change} members=${members} />`}
       <ol class="problems">
         ${shown.map((problem) => {
@@ -75,10 +77,6 @@ export function Verdict({ overview, ring, onPlan }) {
 export function More({ all, few, isWhole, onChange }) {
   return html`<button class="plain more" onClick=${() => onChange(!isWhole)}>
     ${isWhole ? `Show only ${few}` : `Show all ${all}`}</button>`;
-}
-
-function everyone(count) {
-  return count === 1 ? "The only member is alive." : `All ${count} members are alive.`;
 }
 
 /** The problems of the whole cluster. All others belong to the members that report them. */
@@ -122,7 +120,7 @@ function Act({ label, path }) {
   const [outcome, setOutcome] = useState("");
   const act = async () => {
     setOutcome("One moment…");
-    setOutcome(await change(path).then(() => "Done.", (error) => sentence(error.message)));
+    setOutcome(await ask(path, { method: "POST" }).then(() => "Done.", (error) => sentence(error.message)));
   };
   return html`<button onClick=${act}>${label}</button> <span role="status">${outcome}</span>`;
 }

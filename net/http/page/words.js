@@ -44,8 +44,6 @@ export function sentence(message) {
   return /[.!?]$/.test(text) ? text : `${text}.`;
 }
 
-// --- keys ------------------------------------------------------------------------------------------------------
-//
 // A key is any sequence of bytes, but people type and read text. So a key is written as its UTF-8 text, and `\x` with
 // two hex digits stands for each byte that is not UTF-8, or that a reader could not see or could mistake for something
 // else: control characters, unusual spaces, and characters that change the direction of text. `\\` stands for a
@@ -55,12 +53,7 @@ const HIDDEN = /[\p{C}\p{Z}\u{115f}\u{1160}\u{2800}\u{3164}\u{ffa0}]/u;
 const ENCODER = new TextEncoder();
 const DECODER = new TextDecoder("utf-8", { ignoreBOM: true });
 
-/**
- * Write a key as text. An escaped piece stands for characters that cannot be shown.
- *
- * @param {Uint8Array} key
- * @returns {{ text: string, isEscaped: boolean }[]}
- */
+/** Write a key as pieces of text. An escaped piece stands for characters that cannot be shown. */
 export function piecesOf(key) {
   const pieces = [];
   const add = (text, isEscaped) => {
@@ -113,12 +106,7 @@ export function fromBase64(text) {
   return Uint8Array.from(atob(text), (character) => character.charCodeAt(0));
 }
 
-/**
- * A value as people can read it: indented JSON, text, or the bytes in hex. Long values are cut.
- *
- * @param {Uint8Array} value
- * @returns {{ kind: "JSON" | "text" | "bytes", text: string, isCut: boolean }}
- */
+/** A value as people can read it: indented JSON, text, or the bytes in hex. Long values are cut. */
 export function valueText(value, most = 4_000) {
   const shown = value.subarray(0, most);
   const isCut = value.length > most;

@@ -18,7 +18,7 @@ const HOSTILE: readonly (readonly [Uint8Array, string])[] = [
   [encode("naïve 鍵 🗝"), "naïve 鍵 🗝"],
 ];
 
-Deno.test("page: a key that is not plain text is shown with escapes for every byte that cannot be seen", () => {
+Deno.test("dashboard: in a key that is not plain text, every invisible byte is shown as an escape sequence", () => {
   for (const [key, text] of HOSTILE) assertEquals(keyText(key), text);
   assertEquals(piecesOf(encode("a\0\x01b")), [
     { text: "a", isEscaped: false },
@@ -27,7 +27,7 @@ Deno.test("page: a key that is not plain text is shown with escapes for every by
   ]);
 });
 
-Deno.test("page: the text of a key, typed again, is the same key, byte for byte", () => {
+Deno.test("dashboard: if the text that is shown for a key is typed as input, it gives the same key, byte for byte", () => {
   const character = fc.oneof(fc.nat(0x2fff), fc.nat(0x10ffff)).map((code) => String.fromCodePoint(code));
   const pieces = fc.oneof(fc.uint8Array({ maxLength: 6 }), character.map(encode));
   fc.assert(fc.property(fc.array(pieces, { maxLength: 12 }), (parts) => {
@@ -40,7 +40,7 @@ Deno.test("page: the text of a key, typed again, is the same key, byte for byte"
   }));
 });
 
-Deno.test("page: a value is shown as JSON, as text or as bytes, and a long one is cut", () => {
+Deno.test("dashboard: a value is shown as JSON, as text or as bytes, and a long one is cut", () => {
   assertEquals(valueText(encode('{"a":[1]}')).text, '{\n  "a": [\n    1\n  ]\n}');
   assertEquals(valueText(encode('{"id":9007199254740993}')).text, '{"id":9007199254740993}');
   assertEquals(valueText(encode("{no JSON")), { kind: "text", text: "{no JSON", isCut: false });
@@ -49,7 +49,7 @@ Deno.test("page: a value is shown as JSON, as text or as bytes, and a long one i
   assertEquals(valueText(encode("éé"), 3), { kind: "text", text: "é", isCut: true });
 });
 
-Deno.test("page: figures are short, and sentences end with a full stop", () => {
+Deno.test("dashboard: durations, sizes and numbers are rounded, and sentences end with a full stop", () => {
   assertEquals([0.01, 0.4, 9.96, 240, 3_200, 61_000, 7_500_000].map(duration), [
     "<0.1 ms",
     "0.4 ms",

@@ -1,8 +1,4 @@
-/**
- * The requests that people and tools may send to the operator of a node.
- *
- * @module
- */
+/** The administrative requests, which people and tools send to the actor `operator` of a node. */
 
 import { MOST_PREFIXES, ROLES } from "../../../actors/access/users.ts";
 import { CONFLICT_POLICIES } from "../../../actors/objects/conflicts.ts";
@@ -33,13 +29,13 @@ const member = record({
   weight: real(Number.MIN_VALUE, 1e6),
 });
 
-/** The epoch of the plan of a membership change. */
+/** The epoch of the ring for which a membership change was planned. */
 const planned = { epoch: optional(integer(1)) };
 
-/** A kind of request to the operator. */
+/** A kind of administrative request. */
 interface AdminRequest<K extends Kind<OperatorProtocol>> {
   readonly body: Shape<Body<OperatorProtocol, K>>;
-  /** Whether the request changes something. The client never sends such a request to a second node. */
+  /** Whether the request changes something. If such a request fails, the client does not send it to another node. */
   readonly isChange?: true;
   /** Whether every user may send the request. By default, only administrators may. */
   readonly isForAll?: true;

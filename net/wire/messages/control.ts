@@ -1,9 +1,7 @@
 /**
- * Messages that are not requests for keys: control messages between actors of different nodes, and requests of
- * people to a node's operator. They are few and varied, so they use MessagePack. Every field is validated before
- * an actor sees it. `PROTOCOL.md`, "Control", has the layouts.
- *
- * @module
+ * Messages that are not requests for keys: control messages between actors of different nodes, and administrative
+ * requests. They are few and varied, so they use MessagePack. Every field is validated before an actor sees it.
+ * `PROTOCOL.md`, "Control", has the layouts.
  */
 
 import type { AskErrorCode } from "../../../actors/runtime/protocol.ts";
@@ -21,7 +19,7 @@ import {
 import { WireError } from "../frame.ts";
 import type { Message } from "./message.ts";
 
-/** Declare a message. On the wire, its body is a list of the values of these fields, in this order. */
+/** Declare a message. On the wire, its body is a list of the values of `fields`, in the same order. */
 function packed<F extends { readonly [name: string]: Shape<unknown> }>(
   number: number,
   name: string,
@@ -35,7 +33,7 @@ function packed<F extends { readonly [name: string]: Shape<unknown> }>(
     decode(frame) {
       try {
         const values = shape(list(anything, names.length), decodeMsgpack(frame.rest()));
-        if (values.length !== names.length) throw new ShapeError("", `a list of ${names.length}`, values);
+        if (values.length !== names.length) throw new ShapeError("", `${names.length} fields`, values);
         const body = names.map((name, at) => [name, fields[name]!(values[at], name)]);
         return Object.fromEntries(body) as { readonly [K in keyof F]: Shaped<F[K]> };
       } catch (error) {
@@ -59,12 +57,12 @@ const ASK_ERRORS: readonly AskErrorCode[] = [
 ];
 
 /**
- * A message to an actor of another node. If it is an ask, the number in its frame is the number of the ask plus one. If
- * no reply is expected, the number is 0.
+ * A message to an actor of another node. The number in its frame is 0 if the sender expects no reply. Otherwise it is
+ * the number that the sender has given the request, plus one.
  */
 export const CONTROL = packed(48, "control", { to: name, kind: name, from: name, body: anything });
 
-/** The reply to an ask, with the ask's number in its frame. `failure`: why there is no answer; null if there is one. */
+/** The reply to a `CONTROL` message. Its frame has the same number. `failure` is null if the actor has answered. */
 export const CONTROL_REPLY = packed(49, "control-reply", {
   to: name,
   from: name,
@@ -72,10 +70,10 @@ export const CONTROL_REPLY = packed(49, "control-reply", {
   body: anything,
 });
 
-/** A request to a node's operator. */
+/** An administrative request to the actor `operator`. */
 export const ADMIN = packed(50, "admin", { kind: name, body: anything });
 
-/** The reply of the operator. */
+/** The reply to an administrative request. */
 export type AdminReply =
   | { readonly ok: true; readonly reply: unknown }
   | {

@@ -1,31 +1,45 @@
-/**
- * The messages of the handshake, and the messages that keep a connection alive. Layouts: `PROTOCOL.md`, "Handshake".
- *
- * @module
- */
+/** The messages of the handshake, and those that keep a connection alive. Layouts: `PROTOCOL.md`, "Handshake". */
 
 import { equalBytes } from "../../../actors/runtime/bytes.ts";
-import type { NodeId } from "../../../actors/objects/ids.ts";
+import type { Introduction, ProcessLife } from "../../../actors/node/lives.ts";
 import type { Frame } from "../frame.ts";
 import type { FrameWriter } from "../frame_writer.ts";
-import { flags, type Message, ordinal, word } from "./message.ts";
-import { shortUtf8 } from "./requests.ts";
-import { ADDED, PROTOCOL_VERSION, type Version } from "./versions.ts";
+import { flags, type Message, ordinal, shortUtf8, word } from "./message.ts";
 
-export { ADDED, PROTOCOL_VERSION, type Version };
+/** A protocol version. */
+export interface Version {
+  /** Raised when older and newer versions can no longer talk to each other. */
+  readonly major: number;
+  /** Raised when something is added, but older and newer versions can still talk to each other. */
+  readonly minor: number;
+}
+
+/**
+ * The newest protocol version that this release speaks. The major number must be the same on both sides. If the minor
+ * numbers differ, both sides speak the lower one.
+ */
+export const PROTOCOL_VERSION: Version = { major: 3, minor: 4 };
+
+/**
+ * The minor protocol version in which each of these features was added. On a connection with an older minor version,
+ * messages are written without the feature. `PROTOCOL.md`, "Versions", has the same list.
+ */
+export const ADDED = {
+  /** Since version 3.1: the message `about` contains the zones of the members. */
+  zones: 1,
+  /** Since version 3.2: the message `about` contains the id of the cluster. */
+  cluster: 2,
+  /** Since version 3.3: values have content types. */
+  types: 3,
+  /** Since version 3.4: replicas acknowledge several writes with one message, `stored`. */
+  stored: 4,
+} as const;
 
 /** `DNMO`: the first bytes of a hello. */
 export const MAGIC: Uint8Array = Uint8Array.of(0x44, 0x4e, 0x4d, 0x4f);
 
-/** The facts about a node that both sides of a connection compare. Some must be the same on both sides. */
-export interface Facts {
-  readonly nodeId: NodeId;
-  /** 8 random bytes of this process, as 16 hex digits. */
-  readonly bootId: string;
-  /** The start number of the node's process. The node saves it, and it grows with every start. */
-  readonly life: number;
-  /** The boot ids of the node's earlier starts, the latest first; at most 255. */
-  readonly pastBootIds: readonly string[];
+/** What a node tells about itself in a handshake. The other side compares it with its own cluster and settings. */
+export interface Facts extends Introduction {
   readonly address: string;
   readonly cluster: string;
   /** The cluster's id, 32 hex digits. */
@@ -57,13 +71,11 @@ export const REFUSAL_CODES = [
   "stranger",
 ] as const;
 
-export type RefusalCode = typeof REFUSAL_CODES[number];
-
 /** The refusal of a handshake. */
 export interface Refused {
-  readonly code: RefusalCode;
-  /** Only for the code `forgotten-life`: a process start of the refused node that the node itself does not know. */
-  readonly forgotten?: { readonly life: number; readonly bootId: string };
+  readonly code: typeof REFUSAL_CODES[number];
+  /** Only for the code `forgotten-life`: an earlier start of the refused node that its own disk does not record. */
+  readonly forgotten?: ProcessLife;
   readonly message: string;
 }
 
@@ -131,7 +143,7 @@ export const HELLO: Message<Hello> = {
       return { version, facts: null };
     }
     const facts = flags(frame, PEER) & PEER ? decodeFacts(frame) : null;
-    if (version.minor > PROTOCOL_VERSION.minor) frame.rest(); // fields of the newer version
+    if (version.minor > PROTOCOL_VERSION.minor) frame.rest(); // skip the fields that only newer versions have
     return { version, facts };
   },
 };

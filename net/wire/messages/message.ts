@@ -1,21 +1,17 @@
-/**
- * Defines what a message on the wire is: it has a number that never changes, and functions that write and read its
- * body.
- *
- * @module
- */
+/** Defines what a message on the wire is: a number that never changes, and functions that write and read its body. */
 
+import { encodeUtf8 } from "../../../actors/runtime/bytes.ts";
 import { type Frame, WireError } from "../frame.ts";
 import type { FrameWriter } from "../frame_writer.ts";
 
 /** One kind of message. */
 export interface Message<T> {
-  /** The number of the message, which no other message ever gets. */
+  /** The number of this kind of message on the wire. No other kind ever gets this number. */
   readonly number: number;
   readonly name: string;
   /** Write the body. */
   encode(writer: FrameWriter, body: T): void;
-  /** Read the whole body. Throws a {@link WireError} if it has another layout. */
+  /** Read the whole body. Throws a {@link WireError} if the body is not valid. */
   decode(frame: Frame): T;
 }
 
@@ -43,30 +39,46 @@ export function writeMessage<T>(writer: FrameWriter, message: Message<T>, header
 /** Read the body of a message. Throws a {@link WireError} if the frame contains another message. */
 export function readMessage<T>(message: Message<T>, frame: Frame): T {
   if (frame.message !== message.number) {
-    throw new WireError("unexpected-message", `number ${frame.message} instead of ${message.name}`);
+    throw new WireError("unexpected-message", `expected "${message.name}", not message ${frame.message}`);
   }
   const body = message.decode(frame);
   frame.done();
   return body;
 }
 
-/** Returns the number of a word on the wire: its position in an append-only list. Throws if the word is not there. */
+/** If the frame of a request has a trace context, add it to the request. */
+export function traced<T extends object>({ trace }: Frame, request: T): T {
+  return trace === undefined ? request : { ...request, trace };
+}
+
+/** Returns the number that is sent instead of a word: its position in `words`. Throws if `words` lacks the word. */
 export function ordinal<T extends string>(words: readonly T[], word: T): number {
   const at = words.indexOf(word);
-  if (at < 0) throw new RangeError(`${word} has no number on the wire`);
+  if (at < 0) throw new RangeError(`"${word}" cannot be sent: the protocol has no number for it`);
   return at;
 }
 
-/** Returns the word with this number on the wire, see {@link ordinal}. Throws a {@link WireError} if there is none. */
+/** Returns the word for which a number was sent; see {@link ordinal}. Throws a {@link WireError} if there is none. */
 export function word<T extends string>(words: readonly T[], at: number): T {
   const found = words[at];
-  if (found === undefined) throw new WireError("bad-body", `code ${at} is not known`);
+  if (found === undefined) throw new WireError("bad-body", `the message contains the unknown code ${at}`);
   return found;
 }
 
-/** Read flags from one byte, or two if `known` needs them. Throws a {@link WireError} if an unknown flag is set. */
+/** Read flags. `known` contains all flags that may be set. Throws a {@link WireError} if any other flag is set. */
 export function flags(frame: Frame, known: number): number {
   const found = known > 0xff ? frame.u16() : frame.u8();
-  if (found & ~known) throw new WireError("bad-body", `flags ${found} are not known`);
+  if (found & ~known) throw new WireError("bad-body", `the flags ${found} include an unknown flag`);
   return found;
+}
+
+const SHORT_BYTES = 1024;
+
+/** Encode a text for people as UTF-8. If it has more than 1 KiB, it is cut at the end of a character. */
+export function shortUtf8(text: string): Uint8Array {
+  const bytes = encodeUtf8(text);
+  if (bytes.length <= SHORT_BYTES) return bytes;
+  let end = SHORT_BYTES;
+  while ((bytes[end]! & 0xc0) === 0x80) end--;
+  return bytes.subarray(0, end);
 }

@@ -1,24 +1,23 @@
 /**
  * Messages between a coordinator and the replicas of a key on other nodes. Layouts: `PROTOCOL.md`, "Replicas".
  *
- * The number in the frame is the `ticket`: the id by which the coordinator finds the request when the answer arrives.
- * The sender is not in the message, because it is known from the connection.
- *
- * @module
+ * The request number in a frame's header is the `ticket`: the id by which the coordinator finds the request when the
+ * answer arrives. The sender is not in the message, because it is known from the connection. `decode` returns the whole
+ * request, including the fields that are in the header of the frame.
  */
 
 import type {
+  Placement,
   ReadAnswer,
   ReplicaRead,
+  ReplicaWrite,
   WriteAnswer,
   WriteRefusal,
 } from "../../../actors/replica_store/protocol.ts";
-import type { Placement, Stamped } from "../../../actors/replica_store/placement.ts";
-import type { EncodedObject } from "../../../actors/objects/ids.ts";
 import type { Keep } from "../../../actors/handoff/protocol.ts";
 import type { Frame } from "../frame.ts";
 import type { FrameWriter } from "../frame_writer.ts";
-import { flags, type Message, ordinal, word } from "./message.ts";
+import { flags, type Message, ordinal, traced, word } from "./message.ts";
 
 /** The outcomes of a read. An outcome's position is its number on the wire, so new ones are added at the end. */
 const READ_CODES = [
@@ -46,6 +45,7 @@ const WRITE_CODES: readonly ("ok" | WriteRefusal)[] = [
   "collected",
 ];
 
+export const WRITTEN: WriteAnswer = { ok: true };
 const DEFINITE = 1, EPOCH = 2;
 const WITHOUT_VALUES = 1;
 
@@ -67,7 +67,7 @@ function decodeEpoch(frame: Frame, bits: number): { epoch?: number } {
 }
 
 /** The request `read` to a replica store. */
-export const READ: Message<Placement & Pick<ReplicaRead, "key" | "withoutValues">> = {
+export const READ: Message<ReplicaRead> = {
   number: 32,
   name: "read",
   encode(writer, body) {
@@ -76,9 +76,12 @@ export const READ: Message<Placement & Pick<ReplicaRead, "key" | "withoutValues"
     writer.bytes(body.key);
   },
   decode(frame) {
-    const placement = { partition: frame.u16(), epoch: frame.u64() };
-    const bits = flags(frame, WITHOUT_VALUES);
-    return { ...placement, ...(bits & WITHOUT_VALUES && { withoutValues: true }), key: frame.rest() };
+    const { number: ticket, sender: from, deadline } = frame;
+    const partition = frame.u16();
+    const epoch = frame.u64();
+    const isShort = flags(frame, WITHOUT_VALUES) === WITHOUT_VALUES;
+    const read = { partition, epoch, key: frame.rest(), ticket, from, deadline };
+    return traced(frame, isShort ? { ...read, withoutValues: true } : read);
   },
 };
 
@@ -108,9 +111,7 @@ export const READ_ANSWER: Message<ReadAnswer> = {
 };
 
 /** The request `write` to a replica store. */
-export const WRITE: Message<
-  Placement & Stamped & { readonly key: Uint8Array; readonly object: EncodedObject }
-> = {
+export const WRITE: Message<ReplicaWrite> = {
   number: 34,
   name: "write",
   encode(writer, body) {
@@ -120,17 +121,20 @@ export const WRITE: Message<
     writer.bytes(body.key);
     writer.bytes(body.object);
   },
-  decode: (frame) => ({
-    partition: frame.u16(),
-    epoch: frame.u64(),
-    stamp: frame.u64(),
-    key: frame.bytes(frame.u16()),
-    object: frame.rest(),
-  }),
+  decode: (frame) =>
+    traced(frame, {
+      partition: frame.u16(),
+      epoch: frame.u64(),
+      stamp: frame.u64(),
+      key: frame.bytes(frame.u16()),
+      object: frame.rest(),
+      ticket: frame.number,
+      from: frame.sender,
+    }),
 };
 
 /** The request `keep` to a hint store. */
-export const KEEP: Message<Pick<Keep, "partition" | "epoch" | "stamp" | "target" | "key" | "object">> = {
+export const KEEP: Message<Keep> = {
   number: 36,
   name: "keep",
   encode(writer, body) {
@@ -141,18 +145,31 @@ export const KEEP: Message<Pick<Keep, "partition" | "epoch" | "stamp" | "target"
     writer.bytes(body.key);
     writer.bytes(body.object);
   },
-  decode: (frame) => ({
-    partition: frame.u16(),
-    epoch: frame.u64(),
-    stamp: frame.u64(),
-    target: frame.hex(16),
-    key: frame.bytes(frame.u16()),
-    object: frame.rest(),
-  }),
+  decode: (frame) =>
+    traced(frame, {
+      partition: frame.u16(),
+      epoch: frame.u64(),
+      stamp: frame.u64(),
+      target: frame.hex(16),
+      key: frame.bytes(frame.u16()),
+      object: frame.rest(),
+      ticket: frame.number,
+      from: frame.sender,
+    }),
 };
 
 /** The request `read` to a hint store. The answer is a {@link READ_ANSWER}. */
 export const READ_HINT: typeof READ = { ...READ, number: 37, name: "read-hint" };
+
+/** The tickets of writes that the replica has made durable. The coordinator receives them as the message `stored`. */
+export const STORED: Message<readonly number[]> = {
+  number: 38,
+  name: "stored",
+  encode(writer, tickets) {
+    for (const ticket of tickets) writer.u64(ticket);
+  },
+  decode: (frame) => frame.many(frame.left / 8, 8, () => frame.u64()),
+};
 
 /** The answer to a `write` or a `keep`. The coordinator receives it as the message `replicaWrote`. */
 export const WRITE_ANSWER: Message<WriteAnswer> = {
@@ -164,7 +181,7 @@ export const WRITE_ANSWER: Message<WriteAnswer> = {
   },
   decode(frame) {
     const code = word(WRITE_CODES, frame.u8());
-    if (code === "ok") return { ok: true };
+    if (code === "ok") return WRITTEN;
     const bits = flags(frame, DEFINITE | EPOCH);
     return { ok: false, code, definite: (bits & DEFINITE) !== 0, ...decodeEpoch(frame, bits) };
   },

@@ -1,8 +1,6 @@
 /**
  * Requests for a key, and their outcomes. Clients send requests to nodes. A coordinator may also forward a write to the
  * coordinator of another node. `PROTOCOL.md`, "Requests", has the layouts.
- *
- * @module
  */
 
 import type { Traced } from "../../../actors/runtime/tracing.ts";
@@ -19,8 +17,8 @@ import { encodeUtf8 } from "../../../actors/runtime/bytes.ts";
 import { LIMITS } from "../../../actors/runtime/limits.ts";
 import { type Frame, WireError } from "../frame.ts";
 import type { FrameWriter } from "../frame_writer.ts";
-import { flags, type Message, ordinal, word } from "./message.ts";
-import { ADDED } from "./versions.ts";
+import { ADDED } from "./handshake.ts";
+import { flags, type Message, ordinal, shortUtf8, word } from "./message.ts";
 
 /** The codes of failures. The position in this list is the number on the wire, so new codes are added at the end. */
 export const FAILURE_CODES: readonly FailureCode[] = [
@@ -41,24 +39,22 @@ export const FAILURE_CODES: readonly FailureCode[] = [
 const DELETE = 1, CONTEXT = 2, FORWARDED = 4, STRICT = 8, SLOPPY = 16, FALLBACK = 32, TTL = 64;
 const EXPIRES = 128, REPLACE = 256, AGAIN = 512, ADDS = 1024, TYPED = 2048, AGED = 4096;
 const PUT_FLAGS = 2 * AGED - 1;
+/** The flags for options that most writes do not use. */
+const OPTIONS = PUT_FLAGS & ~(DELETE | CONTEXT | FORWARDED);
 const DEFINITE = 1, COUNTS = 2;
-const MESSAGE_BYTES = 1024;
 
-/** The fields of a {@link GetRequest} that are in the body of the message, and not in the header of its frame. */
-export type GetBody = Pick<GetRequest, "key" | "r" | "sloppy">;
-
-/** Returns the flag for the option `sloppy`. Returns 0 if the request has no such option: the cluster decides. */
+/** Returns the flag for the option `sloppy`; 0 if the request lacks this option, and the node's default applies. */
 function sloppyBit(sloppy: boolean | undefined): number {
   return sloppy === undefined ? 0 : sloppy ? SLOPPY : STRICT;
 }
 
-/** Reads the option `sloppy` from the flags. It is absent if the request does not set it: the cluster decides. */
-function sloppyOf(bits: number): { sloppy?: boolean } {
+/** Add the option `sloppy` to a request if the flags contain it. Otherwise the node's default applies. */
+function withSloppy<T extends object>(request: T, bits: number): T {
   const said = bits & (STRICT | SLOPPY);
-  return said === SLOPPY ? { sloppy: true } : said === STRICT ? { sloppy: false } : {};
+  return said === 0 ? request : { ...request, sloppy: said === SLOPPY };
 }
 
-export const GET: Message<GetBody> = {
+export const GET: Message<Pick<GetRequest, "key" | "r" | "sloppy">> = {
   number: 16,
   name: "get",
   encode(writer, { key, r, sloppy }) {
@@ -68,7 +64,7 @@ export const GET: Message<GetBody> = {
   },
   decode(frame) {
     const bits = flags(frame, STRICT | SLOPPY);
-    return { r: frame.u8(), ...sloppyOf(bits), key: frame.rest() };
+    return withSloppy({ r: frame.u8(), key: frame.rest() }, bits);
   },
 };
 
@@ -104,28 +100,38 @@ export const PUT: Message<PutBody> = {
   },
   decode(frame) {
     const bits = flags(frame, PUT_FLAGS);
-    return {
-      w: frame.u8(),
-      requestId: frame.hex(16),
-      crc32c: frame.u32(),
-      ...(bits & TTL && { ttlMs: ttlIn(frame) }),
-      ...(bits & EXPIRES && { expiresMs: frame.u64() }),
-      ...(bits & TYPED && { contentType: contentTypeIn(frame) }),
-      ...(bits & AGED && { ageMs: frame.u64() }),
+    const w = frame.u8();
+    const requestId = frame.hex(16);
+    const crc32c = frame.u32();
+    const options = bits & OPTIONS ? optionsIn(frame, bits) : null;
+    const body = {
       key: frame.bytes(frame.u16()),
       context: bits & CONTEXT ? frame.bytes(frame.u32()) : null,
       value: bits & DELETE ? null : frame.rest(),
+      crc32c,
+      w,
+      requestId,
       forwarded: (bits & FORWARDED) !== 0,
-      ...sloppyOf(bits),
-      ...(bits & FALLBACK ? { fallback: true } : {}),
-      ...(bits & REPLACE ? { replace: true } : {}),
-      ...(bits & AGAIN ? { again: true } : {}),
-      ...(bits & ADDS ? { adds: true } : {}),
     };
+    return options === null ? body : withSloppy({ ...body, ...options }, bits);
   },
 };
 
-/** Write the content type of a value, after its length. An empty one means that there is none. */
+/** Read the options that most writes do not use. `bits` contains the flags of the write. */
+function optionsIn(frame: Frame, bits: number): Partial<PutBody> {
+  return {
+    ...(bits & TTL && { ttlMs: ttlIn(frame) }),
+    ...(bits & EXPIRES && { expiresMs: frame.u64() }),
+    ...(bits & TYPED && { contentType: contentTypeIn(frame) }),
+    ...(bits & AGED && { ageMs: frame.u64() }),
+    ...(bits & FALLBACK && { fallback: true }),
+    ...(bits & REPLACE && { replace: true }),
+    ...(bits & AGAIN && { again: true }),
+    ...(bits & ADDS && { adds: true }),
+  };
+}
+
+/** Write the content type of a value, after its length. An empty text means that the value has no content type. */
 function writeContentType(writer: FrameWriter, contentType = ""): void {
   writer.u8(contentType.length);
   if (contentType !== "") writer.bytes(encodeUtf8(contentType));
@@ -135,7 +141,7 @@ function contentTypeIn(frame: Frame): string {
   const sizeBytes = frame.u8();
   const text = sizeBytes === 0 ? "" : frame.text(sizeBytes);
   if (text !== "" && !isContentType(text)) {
-    throw new WireError("bad-body", "a content type that is not valid");
+    throw new WireError("bad-body", "the content type of a value is not valid");
   }
   return text;
 }
@@ -143,14 +149,14 @@ function contentTypeIn(frame: Frame): string {
 function ttlIn(frame: Frame): number {
   const ttlMs = frame.u64();
   if (!(ttlMs >= 1 && ttlMs <= LIMITS.ttlMs)) {
-    throw new WireError("bad-body", `a time to live of ${ttlMs} ms`);
+    throw new WireError("bad-body", `a time to live must be 1 to ${LIMITS.ttlMs} ms, not ${ttlMs}`);
   }
   return ttlMs;
 }
 
 /** On the wire, this time of expiry means that the value never expires. */
 const NEVER = Number.MAX_SAFE_INTEGER;
-/** The size of the fields before each value: its checksum, its times and its length. */
+/** The size of the fields before each value: its checksum, the times of its writing and its expiry, and its length. */
 const VALUE_HEADER_BYTES = 24;
 
 /** The answer to a read that met its quorum. */
@@ -174,7 +180,7 @@ export const GOT: Message<GetSuccess> = {
     const context = frame.bytes(frame.u32());
     const count = frame.u32();
     if (count * VALUE_HEADER_BYTES > frame.left) {
-      throw new WireError("bad-body", `${count} values do not fit`);
+      throw new WireError("bad-body", `the message is too short for the ${count} values that it announces`);
     }
     const values: SiblingValue[] = [];
     for (let i = 0; i < count; i++) {
@@ -182,12 +188,15 @@ export const GOT: Message<GetSuccess> = {
       const writtenMs = frame.u64();
       const expiresMs = frame.u64();
       const contentType = frame.minor < ADDED.types ? "" : contentTypeIn(frame);
-      const value = frame.bytes(frame.u32());
-      const options = {
-        ...(expiresMs !== NEVER && { expiresMs }),
-        ...(contentType !== "" && { contentType }),
-      };
-      values.push({ value, crc32c, writtenMs, ...options });
+      const found = { value: frame.bytes(frame.u32()), crc32c, writtenMs };
+      const isPlain = expiresMs === NEVER && contentType === "";
+      values.push(
+        isPlain ? found : {
+          ...found,
+          ...(expiresMs !== NEVER && { expiresMs }),
+          ...(contentType !== "" && { contentType }),
+        },
+      );
     }
     return { ok: true, values, context };
   },
@@ -222,12 +231,3 @@ export const FAILED: Message<Failure> = {
     return { ok: false, code, definite: (bits & DEFINITE) !== 0, ...counts, message: frame.text(frame.left) };
   },
 };
-
-/** Encode a text for people as UTF-8. If it is too long, it is cut at the end of a character. */
-export function shortUtf8(text: string): Uint8Array {
-  const bytes = encodeUtf8(text);
-  if (bytes.length <= MESSAGE_BYTES) return bytes;
-  let end = MESSAGE_BYTES;
-  while ((bytes[end]! & 0xc0) === 0x80) end--;
-  return bytes.subarray(0, end);
-}

@@ -5,11 +5,12 @@
  */
 
 import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import type { CleanerOptions } from "../../cleaner.ts";
 import { type Engine, EngineError } from "../../engine.ts";
 import { openJournal } from "../../journal/journal.ts";
 import { type SimulatedWorld, simulatedWorld } from "../../testing/worlds.ts";
 import { decodeRecord, type isChange, type PlacedChange } from "../codec.ts";
-import { type BitcaskEngineOptions, openBitcaskEngine } from "../engine.ts";
+import { openBitcaskEngine } from "../engine.ts";
 
 /** The directory of the store. */
 export const DIRECTORY = "data/store";
@@ -24,7 +25,7 @@ export const partition = (n: number) => n % 3;
 export const record = (n: number, version: number) => new Uint8Array(50 + n % 20).fill(version).with(0, n);
 
 /** Options that a test may set. */
-export type Choice = Partial<BitcaskEngineOptions> & { readonly verify?: typeof isChange };
+export type Choice = Partial<CleanerOptions> & { readonly verify?: typeof isChange };
 
 /** Begin to open the store of a world. Segments are small, and nothing is cleaned unless the options ask for it. */
 export function opening(

@@ -8,10 +8,10 @@ export const quorum = experiment({
   name: "quorum",
   section: "Dynamo, section 4.5",
   question: "Three nodes have a copy of each key. How many of them must answer a request?",
-  idea: "A node asks all replicas that it can reach, and waits for the first R answers. With R = 1 it is " +
-    "fast. But the first answer may come from exactly the replica that has missed the last write. If a " +
-    "write waits for W replicas, and R + W is greater than N = 3, then at least one replica takes part " +
-    "in both. Nothing repairs old copies here. (The next experiments show what does.)",
+  idea: "A read waits for the answers of R replicas. With R = 1 it is fast. But the only answer may come " +
+    "from exactly the replica that has missed the last write. If a write waits for W replicas, and R + W " +
+    "is greater than N = 3, then at least one replica takes part in both. Nothing repairs old copies " +
+    "here. (The next experiments show what does.)",
   see: "With R = W = 1, Bob reads an old value. With R = W = 2, he reads the last one.",
   flags: {
     r: defaulted(integer(1, 3), 2, "How many replicas must answer a read, in the right column"),

@@ -107,7 +107,7 @@ Deno.test("a write with a damaged context must be refused and change nothing; a 
   });
 });
 
-Deno.test("with sloppy quorums, the checkers expect a read to find a write only if both calls are strict", () => {
+Deno.test("if quorums are sloppy by default, the checkers report a missed write only if the write and the read were strict", () => {
   const story = (write: { sloppy?: boolean }, read: { sloppy?: boolean }) => (k: Story) => {
     k.put("a", write);
     k.get([], read);

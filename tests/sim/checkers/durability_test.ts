@@ -37,7 +37,7 @@ async function acknowledged(says: "durable" | "nothing", isSynced: boolean): Pro
   return durability.violations.map(({ checker }) => checker);
 }
 
-Deno.test("durability: an acknowledged write must be on the disk, even if its node died (1800801279)", async () => {
+Deno.test("durability: an acknowledged write must be on the disk, even if its node died (seed 1800801279)", async () => {
   const [early, missing] = [
     "a write was acknowledged before it was durable",
     "a durable record is not on the disk",

@@ -56,7 +56,7 @@ Deno.test("the checkers report replicas that differ, are missing, or cannot say 
   assertEquals(emptied, [differ, other]);
 });
 
-Deno.test("the checkers report hash trees that differ, are missing, are unknown, or were wrong", () => {
+Deno.test("the checkers report hash trees that differ, are missing or unknown, or did not match the stored data", () => {
   const tree = ({ ending }: Draft<Evidence>) => ending.trees![1]!;
   assertEquals(spoiled((e) => tree(e).digest = "another"), ["hash trees differ"]);
   assertEquals(spoiled((e) => tree(e).digest = null), [
@@ -108,7 +108,7 @@ Deno.test("the checkers report nodes with different rings or members", () => {
   assertEquals(noOne, ["nobody was asked"]);
 });
 
-Deno.test("the checkers report a member that another member considers suspect or down", () => {
+Deno.test("the checkers report a member that another member believes to be suspect or down", () => {
   for (const liveness of ["suspect", "down"]) {
     assertEquals(spoiled((e) => node(e).state.members[0]!.liveness = liveness), [
       "a member is not alive in another's eyes",
@@ -158,7 +158,7 @@ Deno.test("the checkers report requests, messages, hints, connections and keys t
   assertEquals(spoiled((e) => node(e).status.store.engine.keys = 2), ["more keys than were ever written"]);
 });
 
-Deno.test("the checkers report a version vector with more actor ids than stores have been started", () => {
+Deno.test("the checkers report a version vector that has too many entries", () => {
   const actors = (count: number, losses = false) =>
     spoiled((e) => {
       const more = Array.from({ length: count - 1 }, (_, index) => `b${index}:1`);

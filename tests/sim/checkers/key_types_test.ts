@@ -10,7 +10,7 @@ const BACK = "a deleted value is back";
 const TWICE = "a write shows as two siblings";
 const SHOWN = "an expired value is shown";
 
-Deno.test("each write to a counter has a digit of its own, so the sum shows which writes count, and how often", () => {
+Deno.test("each write to a counter adds another power of ten, so the sum shows which writes were counted, and how often", () => {
   assertEquals([0, 2, 20, 21, 307].map(amountOf), ["1", "100", "100000000000000000000", "1e+21", "1e+307"]);
   assertEquals(amountsIn("1021"), ["1", "10", "10", "1000"]);
   assertEquals(amountsIn("1e+21"), ["1e+21"]);
@@ -116,7 +116,7 @@ Deno.test("a listing must show every item that was there all the time, with all 
 
 const STRING = { key: "string" };
 
-Deno.test("a string has the youngest value, and a change of its time to live never brings back an older one", () => {
+Deno.test("a string has its newest value, and a change of its time to live never brings back an older value", () => {
   const story = (...last: string[]) => (k: Story) => {
     k.put("a", { ...STRING, asked: 2, atMs: [0, 10] });
     k.expire({ ...STRING, ttlMs: 9_000, atMs: [20, 100] });
@@ -130,7 +130,7 @@ Deno.test("a string has the youngest value, and a change of its time to live nev
   verdict([LOST], story());
 });
 
-Deno.test("a string expires when the last change of its time to live says", () => {
+Deno.test("the last change of a string's time to live decides when the string expires", () => {
   const story = (atMs: number, last: readonly string[], outcome: "ok" | "unknown" = "ok") => (k: Story) => {
     k.put("a", { ...STRING, asked: 2, ttlMs: 100, atMs: [0, 10] });
     k.expire({ ...STRING, ttlMs: 1_000, atMs: [20, 30], outcome });
@@ -150,7 +150,7 @@ Deno.test("a string expires when the last change of its time to live says", () =
 });
 
 // Found by seed 7500263.
-Deno.test("a string that has expired may be missing, also if a later string gets another time to live", () =>
+Deno.test("a string that has expired may be missing, even if a later string with the same key gets a longer time to live", () =>
   verdict([], (k) => {
     k.put("a", { ...STRING, asked: 2, ttlMs: 100, atMs: [0, 10] });
     k.get([], { ...STRING, atMs: [150, 160] });

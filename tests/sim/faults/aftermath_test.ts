@@ -25,7 +25,7 @@ async function stranger(client: Client): Promise<Candidate> {
 }
 
 for (const loss of ["kept in memory only", "wiped while it was stopped"]) {
-  Deno.test(`if a node's store is ${loss}, the restarted node has a new actor id, and no write is lost`, () =>
+  Deno.test(`if a node's store is ${loss}, the restarted node uses a new id in version vectors, and no write is lost`, () =>
     onStage(
       { nodes: 3, node: { storage: { engine: "memory", persist: loss !== "kept in memory only" } } },
       async (stage) => {

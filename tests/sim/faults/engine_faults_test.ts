@@ -145,7 +145,7 @@ for (const isDeleted of [false, true]) {
     ));
 }
 
-Deno.test("FAULTS 40: damage in the hint store does not stop handoff, and causes only a few log lines (1760008873)", async () => {
+Deno.test("FAULTS 40: damage in the hint store does not stop handoff, and causes only a few log lines (seed 1760008873)", async () => {
   const news: string[] = [];
   const onLog = ({ message }: { readonly message: string }) => void news.push(message);
   const openHints: typeof openEngine = (engine, options) =>

@@ -89,7 +89,7 @@ Deno.test("if a node's damaged journal has lost the node's id, the node starts o
     assertEquals((await statusOf(stage, 2)).node, node);
   }));
 
-Deno.test("damage to the last acknowledged write of a log is not taken for an unfinished write", () =>
+Deno.test("damage to the last acknowledged write in a store's log is not taken for an unfinished write", () =>
   thirdDown(async (stage) => {
     const { cluster, world, until } = stage;
     world.disk(machine(2)).flipBit(STORE, bytesOf(stage, 2, STORE).length - 30);
@@ -101,7 +101,7 @@ Deno.test("damage to the last acknowledged write of a log is not taken for an un
     for (let n = 0; n < 5; n++) assertEquals(await answerOf(stage, client, 2, `k${n}`), "found");
   }));
 
-Deno.test("a store counts as incomplete if its log may lack an acknowledged write at the end (471612020)", () =>
+Deno.test("a store counts as incomplete if its log may lack an acknowledged write at the end (seed 471612020)", () =>
   thirdDown(async (stage) => {
     const { cluster, world, until } = stage;
     const file = world.environment(machine(2)).disk.open(STORE, { write: true });
@@ -141,7 +141,7 @@ Deno.test("a damaged store counts as incomplete, even after a crash at any step 
     }
   }));
 
-Deno.test("a node that cannot write its journal reports this, and heal() restarts it (seed 47)", () =>
+Deno.test("a node that cannot write its journal reports this, and `cluster.heal()` restarts the node (seed 47)", () =>
   onStage({ nodes: 3 }, async (stage) => {
     const { cluster, world } = stage;
     const disk = world.disk(machine(2));
@@ -158,7 +158,7 @@ Deno.test("a node that cannot write its journal reports this, and heal() restart
     assertEquals((await statusOf(stage, 2)).state, "serving");
   }));
 
-Deno.test("heal() restarts a node whose disk failed to sync, and restores the node's journal if damaged (930215)", () =>
+Deno.test("`cluster.heal()` restarts a node whose disk failed to sync, and restores the node's journal if damaged (seed 930215)", () =>
   onStage({ nodes: 3, faults: [] }, async (stage) => {
     const { cluster, world, until, sleep } = stage;
     const client = await cluster.connect({ to: [0] });

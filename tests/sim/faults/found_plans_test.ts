@@ -58,13 +58,13 @@ const PLANS: Readonly<Record<string, Plan>> = {
 };
 
 for (const [name, plan] of Object.entries(PLANS)) {
-  Deno.test(`a simulated history that once failed succeeds: ${name} (seed ${plan.seed})`, async () => {
+  Deno.test(`a simulated history that failed in the past now succeeds: ${name} (seed ${plan.seed})`, async () => {
     const report = await simulate(plan);
     assertEquals(report.violations.length, 0, explainRun(report));
   });
 }
 
-Deno.test("after one member has left, a new node can join through a remaining member (6000731)", async () => {
+Deno.test("after one member has left, a new node can join through a remaining member (seed 6000731)", async () => {
   const change = { lastsMs: 1, amount: 0, draw: 1 };
   const faults = [
     { ...change, kind: "leave", atMs: 1_000, nodes: [0] },
@@ -84,7 +84,7 @@ Deno.test("after one member has left, a new node can join through a remaining me
   assertEquals([report.violations, report.figures.joins], [[], 1]);
 });
 
-Deno.test("the checkers accept a second version of a write, created after the acknowledgement (7000222)", async () => {
+Deno.test("the checkers tolerate that a late retry creates a second version of a write that was already acknowledged (seed 7000222)", async () => {
   const report = await simulate(planOf(7000222));
   assertEquals(report.violations.length, 0, explainRun(report));
 });
@@ -113,7 +113,7 @@ function busyStores(nowMs: () => number): Partial<typeof NODE_MEMORY_CORE> {
   };
 }
 
-Deno.test("a store that is busy after a large write is not reported as unwritable (920072)", async () => {
+Deno.test("a store that is busy after a large write is not reported as unwritable (seed 920072)", async () => {
   const large = { ...call(["put", 1_000]), sizeBytes: 2 * LARGE };
   const plan: Plan = {
     ...SMALL,

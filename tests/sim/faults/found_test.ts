@@ -76,7 +76,7 @@ Deno.test("a node that is admitted but cannot save the ring refuses writes, and 
     await until(async () => (await again.admin("status", {})).members === 2);
   }));
 
-Deno.test("a member whose disk is a copy from before its join returns to the cluster (seeds 20014, 20105)", () =>
+Deno.test("a member returns to its cluster even if its disk is a copy from before it joined (seeds 20014, 20105)", () =>
   onStage({ nodes: 2 }, async ({ cluster, world, until }) => {
     const storage = { path: "data", reserveBytes: 0 };
     const start = () =>
@@ -101,7 +101,7 @@ Deno.test("a member whose disk is a copy from before its join returns to the clu
     assertEquals(await read(), ["v"]);
   }));
 
-Deno.test("a member that restarts with its disk from before the join refuses writes once it reaches its cluster", () =>
+Deno.test("a member that restarts with a copy of its disk from before its join refuses writes once it reaches its cluster", () =>
   onStage({ nodes: 1 }, async ({ world, until }) => {
     const options = {
       ...{ logLevel: "silent", partitions: 16, port: 4001 } as const,
@@ -179,7 +179,7 @@ Deno.test("two different writes with the same request id are both stored", () =>
     assertEquals((await client.get("b")).texts(), ["second"]);
   }));
 
-Deno.test("with R = N, a write may fail with an unknown outcome if a node dies, but a retry succeeds (1800500308)", async () => {
+Deno.test("with R = N, a write may fail with an unknown outcome if a node dies, but a retry succeeds (seed 1800500308)", async () => {
   const node = { quorum: { r: 3, w: 1, sloppy: false } };
   let failed = 0;
   for (const afterMs of [0.4, 0.5, 0.6, 0.7, 0.8]) {
@@ -201,7 +201,7 @@ Deno.test("with R = N, a write may fail with an unknown outcome if a node dies, 
   assert(failed > 0, "no write was under way at the node that died");
 });
 
-Deno.test("the check with one node down does not report a key that has reached its limit of siblings (1800800620)", () =>
+Deno.test("if a write fails because its key has too many siblings, this is not blamed on the node that is down (seed 1800800620)", () =>
   onStage({ nodes: 3 }, async ({ cluster }) => {
     const client = await cluster.connect();
     for (let n = 0; n < LIMITS.siblings; n++) await client.put("key0", `${n}`);

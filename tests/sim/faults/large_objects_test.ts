@@ -17,7 +17,7 @@ async function overgrow({ cluster, world, sleep }: Stage): Promise<void> {
   await sleep(15_000);
 }
 
-Deno.test("siblings that are together larger than a message can be read, and replaced with the read's context", () =>
+Deno.test("siblings that together exceed the size limit of a message can be read, and replaced with the context of the read", () =>
   onStage({ nodes: 3, node: { partitions: 1 } }, async (stage) => {
     await overgrow(stage);
     for (const i of [0, 1, 2]) {
@@ -41,7 +41,7 @@ Deno.test("siblings that are together larger than a message can be read, and rep
     assertEquals((await client.get(KEY, { r: 3 })).texts(), ["small"]);
   }));
 
-Deno.test("siblings larger than a message are deleted with the context of a read, but not with an empty context", () =>
+Deno.test("siblings that together exceed the size limit of a message are deleted only with the context of a read", () =>
   onStage({ nodes: 3, node: { partitions: 1 } }, async (stage) => {
     await overgrow(stage);
     const client = await stage.cluster.connect();

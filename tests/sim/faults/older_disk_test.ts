@@ -88,7 +88,7 @@ Deno.test("FAULTS 50: an isolated node with an older copy of its disk answers no
     await until(() => alone.get("k").then((got) => got.texts().includes("new"), () => false));
   }));
 
-Deno.test("FAULTS 50: a node with an older disk copy counts in no read until it has met all members (773565690)", () =>
+Deno.test("FAULTS 50: a node with an older copy of its disk counts in no read until it has reached all members (seed 773565690)", () =>
   onStage({ nodes: 3 }, async (stage) => {
     const { cluster, world, sleep, until } = stage;
     const first = await cluster.connect({ to: [0] });
@@ -115,7 +115,7 @@ Deno.test("FAULTS 50: a node with an older disk copy counts in no read until it 
     await until(() => last.get("k").then((got) => got.texts().includes("new"), () => false));
   }));
 
-Deno.test("after its data directory was moved, a node serves once it has met every member, and copies no data", () =>
+Deno.test("after its data directory was moved, a node serves as soon as it has reached every member, and copies no data", () =>
   onStage({ nodes: 3 }, async (stage) => {
     const { cluster, world, sleep } = stage;
     const client = await cluster.connect({ to: [0] });
@@ -156,7 +156,7 @@ Deno.test("FAULTS 50: a node with an older copy of its disk is not mistaken for 
   }));
 
 for (let seed = 1; seed <= 2; seed++) {
-  Deno.test(`FAULTS 50: a node with an older copy of its disk can refute a suspicion (255713644; ${seed})`, () =>
+  Deno.test(`FAULTS 50: a node with an older copy of its disk can refute a suspicion (seed 255713644; run ${seed})`, () =>
     onStage({ nodes: 3, seed }, async (stage) => {
       const { cluster, world, sleep, until } = stage;
       const startWith = async (met: number, other: number) => {
@@ -233,7 +233,7 @@ Deno.test("FAULTS 50: a node with an older copy of its disk does not vote, becau
   });
 });
 
-Deno.test("FAULTS 50: an older disk copy counts as incomplete for partitions that the node got later (986000427)", () =>
+Deno.test("FAULTS 50: if a node's disk is an older copy, the partitions that it received later count as incomplete (seed 986000427)", () =>
   onStage({ nodes: 4 }, async (stage) => {
     const { cluster, world, until, sleep } = stage;
     const backup = await withBackup(stage);

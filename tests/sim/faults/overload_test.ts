@@ -178,9 +178,8 @@ Deno.test("FAULTS 63: a client does not send more requests than its node can rea
 
 Deno.test("FAULTS 63: planted bugs: clients send without a limit and nodes ignore deadlines, so late writes are executed", async () => {
   class Wide extends Window {
-    override get size(): number {
-      return Infinity;
-    }
+    override size = Infinity;
+    override onAnswer(): void {}
   }
   class Naive extends ListeningEnd {
     override sentAt(_stamp: number, nowMs: number): number {

@@ -296,7 +296,7 @@ for (const [what, fallAsleep] of Object.entries(ASLEEP)) {
     assertEquals(missed, 0);
   });
 
-  Deno.test(`FAULTS 35: planted bug: a member that ${what} during a vote counts in reads, which are then stale`, async () => {
+  Deno.test(`FAULTS 35: planted bug: a member that ${what} during a vote on the ring answers reads with outdated values`, async () => {
     const { isSure } = Partitions.prototype;
     Partitions.prototype.isSure = () => true;
     try {

@@ -7,7 +7,7 @@
 import { type Engine, EngineError, type EngineErrorCode } from "../../../storage/engine.ts";
 import {
   decodeRecordHeader,
-  encodeRecordHeader,
+  putRecordHeader,
   RECORD_HEADER_BYTES,
   recordBytes,
   SEGMENT_HEADER_BYTES,
@@ -68,8 +68,8 @@ function forgeChecksums(file: DiskFile): void {
     const record = decodeRecordHeader(header.seed, at, bytes, at);
     if (record === null) return;
     const payload = bytes.subarray(at + RECORD_HEADER_BYTES, at + RECORD_HEADER_BYTES + record.payloadBytes);
-    const forged = encodeRecordHeader(header.seed, at, { ...record, payloadCrc: crc32c(payload) });
-    if (payload.length === record.payloadBytes) file.write(forged, at);
+    putRecordHeader(header.seed, at, bytes, at, { ...record, payloadCrc: crc32c(payload) });
+    if (payload.length === record.payloadBytes) file.write(bytes.subarray(at, at + RECORD_HEADER_BYTES), at);
     at += recordBytes(record.payloadBytes);
   }
 }

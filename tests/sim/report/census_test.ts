@@ -8,7 +8,7 @@ function* plans(adjust: (plan: Plan) => Plan = (plan) => plan): Generator<Plan> 
   for (let seed = 0; seed < SEEDS; seed++) yield adjust(planOf(seed, { kind: "mixed" }));
 }
 
-Deno.test(`every combination of faults that the census counts occurs in the first ${SEEDS} mixed plans`, () => {
+Deno.test(`every combination of faults that must be tested occurs in the first ${SEEDS} random fault plans`, () => {
   const counts = census(plans());
   const said = [...counts].map(([trait, count]) => `  ${String(count).padStart(4)} ${trait}`).join("\n");
   Deno.stdout.writeSync(new TextEncoder().encode(`of ${SEEDS} plans\n${said}\n`));
@@ -16,7 +16,7 @@ Deno.test(`every combination of faults that the census counts occurs in the firs
   assertEquals([...counts].filter(([, count]) => count === 0), []);
 });
 
-Deno.test("planted bug: no plan takes a single node down, and the census shows that such faults are missing", () => {
+Deno.test("planted bug: no random fault plan takes a single node down, and the count of fault combinations shows this", () => {
   const tame = census(plans((plan) => ({
     ...plan,
     faults: plan.faults.filter(({ kind }) =>

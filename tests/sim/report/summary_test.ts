@@ -45,7 +45,7 @@ Deno.test("a run fails if one kind of fault, event or history never occurred in 
   }
 });
 
-Deno.test("a run with too few histories is not checked for missing faults, and says so", () => {
+Deno.test("if a simulation run has too few histories, it is not checked for missing faults, and the summary says so", () => {
   const totals = totalsOf(ENOUGH - 1, []);
   assertEquals(totals.missing({}), []);
   assertMatch(summarize(totals, {}, 1_000), new RegExp(`is checked from ${ENOUGH} histories on`));
@@ -58,7 +58,7 @@ Deno.test("with --faults, a run fails if a chosen fault was possible and never h
   assertEquals(none.missing({ faults: ["ring", "two-way"], nodes: 3 }), ["two-way", "operations"]);
 });
 
-Deno.test("a run with all faults switched off does not fail because of missing faults, and says that none happen", () => {
+Deno.test("a run with all faults switched off does not fail because of missing faults, and its summary says that none happen", () => {
   for (
     const options of [{ faults: [] }, { except: FAULT_KINDS }, {
       faults: ["loss"],
@@ -72,7 +72,7 @@ Deno.test("a run with all faults switched off does not fail because of missing f
   }
 });
 
-Deno.test("with --faults, the summary says only that the chosen faults happened", () => {
+Deno.test("with --faults, the summary says whether the chosen faults happened, and ignores all other kinds", () => {
   const options = { faults: ["loss"] } as const;
   const said = (histories: number) => summarize(totalsOf(histories, ["loss", "operations"]), options, 1_000);
   assertMatch(said(ENOUGH), /^every kind of fault that was asked for happened at least once$/m);

@@ -24,6 +24,7 @@ import {
   READ,
   READ_ANSWER,
   READ_HINT,
+  STORED,
   WRITE,
   WRITE_ANSWER,
 } from "../../../net/wire/messages/replicas.ts";
@@ -148,6 +149,7 @@ export const READINGS: ReadonlyMap<number, Reading> = new Map([
     ({ key, target }) => ({ key: decodeUtf8(key), text: `for ${target.slice(0, 8)}`, asks: "write" }),
   ),
   reading(READ_HINT, ({ key }) => ({ key: decodeUtf8(key), asks: "read" })),
+  reading(STORED, ({ length }) => ({ text: `${length} writes` })),
   reading(
     CONTROL,
     ({ to, kind }, number) => ({ text: `${to}.${kind}`, ...(number > 0 && { asks: "control" }) }),

@@ -3,7 +3,7 @@ import { concatBytes, encodeUtf8 } from "../../../actors/runtime/bytes.ts";
 import { LIMITS } from "../../../actors/runtime/limits.ts";
 import { assert, assertEquals, assertNotEquals } from "../../../actors/runtime/testing/assert.ts";
 import type { SeenMessage, Travelling } from "../../../actors/simulated/links.ts";
-import { MESSAGES } from "../../../net/wire/codec.ts";
+import { MESSAGES } from "../../../net/testing/messages.ts";
 import { FrameWriter } from "../../../net/wire/frame_writer.ts";
 import { ADMIN, ADMIN_REPLY, CONTROL, CONTROL_REPLY } from "../../../net/wire/messages/control.ts";
 import {
@@ -21,6 +21,7 @@ import {
   READ,
   READ_ANSWER,
   READ_HINT,
+  STORED,
   WRITE,
   WRITE_ANSWER,
 } from "../../../net/wire/messages/replicas.ts";
@@ -56,7 +57,7 @@ const facts = {
 const version = PROTOCOL_VERSION;
 const members = [{ address: "a:1", zone: "east" }, { address: "b:2", zone: "west" }];
 const put = { key, value, crc32c: 0, context: null, w: 0, requestId: "44".repeat(16), forwarded: false };
-const place = { partition: 1, epoch: 1 };
+const place = { partition: 1, epoch: 1, ticket: 1, from: "", deadline: 1 };
 const failure = {
   ok: false,
   code: "quorum-unmet",
@@ -91,6 +92,7 @@ const CONVERSATION: readonly [way: string, bytes: Uint8Array, words: string][] =
   ],
   ["n2>n1", frameOf(WRITE, { ...place, stamp: 0, key, object: value }, 7), "write key1"],
   ["n1>n2", frameOf(WRITE_ANSWER, { ok: true }, 7), "write-answer key1 ok"],
+  ["n1>n2", frameOf(STORED, [7, 8], 0), "stored 2 writes"],
   ["n2>n1", frameOf(DONE, { ok: true, context: key }, 3), "done key1"],
   ["n1>c", frameOf(FAILED, failure, 2), "failed key1 quorum-unmet (1 of 2), in doubt"],
   ["n2>n1", frameOf(WRITE, { ...place, stamp: 0, key, object: value }), "write key1 (repair)"],
@@ -114,7 +116,7 @@ const CONVERSATION: readonly [way: string, bytes: Uint8Array, words: string][] =
   ["n1>c", frameOf(ADMIN_REPLY, { ok: true, reply: {} }, 9), "admin-reply status"],
 ];
 
-Deno.test("tap: messages of every type are named, and an answer has the key of its request", () => {
+Deno.test("tap: every recorded message is shown with its type, and an answer with the key of its request", () => {
   assertEquals([...READINGS.keys()], MESSAGES.map(({ number }) => number));
   assertEquals([...READINGS.values()].map(({ name }) => name), MESSAGES.map(({ name }) => name));
   const spoken = spokenIn(CONVERSATION.map(([way, bytes]) => unit(way, bytes)));
@@ -123,7 +125,7 @@ Deno.test("tap: messages of every type are named, and an answer has the key of i
   assertEquals(spoken.map(({ sizeBytes }) => sizeBytes), CONVERSATION.map(([, bytes]) => bytes.length));
 });
 
-Deno.test("tap: planted bug: if one message type cannot be decoded, the names of the messages change", () => {
+Deno.test("tap: planted bug: one message type cannot be decoded; the test detects it", () => {
   const names = (readings: typeof READINGS) =>
     spokenIn(CONVERSATION.map(([way, bytes]) => unit(way, bytes)), readings).map(wordsOf);
   for (const number of READINGS.keys()) {
@@ -175,7 +177,7 @@ Deno.test("tap: unreadable data and incomplete messages are shown as a number of
   assertEquals(summary([unit("a>b", half), unit("b>a", whole)]), ["bytes 20", `get ${whole.length}`]);
 });
 
-Deno.test("tap: the start and end of connections are named, and a message that is held back counts as under way", () => {
+Deno.test("tap: the start and end of each connection are recorded, and a delayed message is shown as under way", () => {
   const none = new Uint8Array(0);
   const begin = [unit("a>b", none, "connect"), unit("b>a", none, "welcome")];
   const held = { ...unit("a>b", frameOf(PING, null)), held: true, arrivedMs: Infinity };

@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertNotEquals } from "../../../actors/runtime/testing/assert.ts";
-import { MESSAGES } from "../../../net/wire/codec.ts";
+import { MESSAGES } from "../../../net/testing/messages.ts";
 import { planOf } from "../plan.ts";
 import { type Report, simulate } from "../scenario.ts";
 import { READINGS } from "./tap.ts";
@@ -17,8 +17,8 @@ function ofType<T extends TimelineEvent["type"]>(timeline: readonly TimelineEven
   return timeline.filter((event): event is Extract<TimelineEvent, { type: T }> => event.type === type);
 }
 
-/** Types of messages that are sent only if something goes wrong, so a history need not have them. */
-const RARE = ["refused", "failed", "keep", "read-hint"];
+/** Types of messages that are sent only in some cases, so a history need not have them. */
+const RARE = ["refused", "failed", "keep", "read-hint", "stored"];
 
 /** Returns the parts of a history that are missing in its timeline. */
 function lacking(timeline: readonly TimelineEvent[], { messages, lines }: Watched, of: Report): string[] {

@@ -154,7 +154,7 @@ Deno.test("an empty node at a member's address soon refuses writes, and names th
     const { state, verdict: { severity, problems } } = await client.admin("status", {});
     assertEquals([state, severity, problems[0]?.code], ["misplaced", "failing", "not-let-in"]);
     const commands = problems[0]!.help.map(({ command }) => command);
-    assertEquals(commands[0], "denamo server -p 3002 --storage-path DIR");
+    assertMatch(commands[0]!, /^denamo server -p 3002 --seeds node\d\.invalid:300\d --storage-path DIR$/);
     assertMatch(commands[1]!, /^denamo replace node2\.invalid:3002 --host node2\.invalid -p 3002/);
   }));
 
@@ -191,7 +191,7 @@ Deno.test("an empty node at a member's address serves again after that member wa
     await until(() => client.put("k", "v").then(() => true, () => false));
   }));
 
-Deno.test("FAULTS 72: if two members move back, each while the other is down, a third one reconnects them (989203129)", () =>
+Deno.test("FAULTS 72: if two members move back, each while the other is down, a third one reconnects them (seed 989203129)", () =>
   onStage({ nodes: 3 }, async (stage) => {
     const { cluster, until } = stage;
     const client = await cluster.connect({ to: [0] });

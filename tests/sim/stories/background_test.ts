@@ -82,7 +82,7 @@ async function givingBackMs(cores: NodeCores): Promise<number> {
   return tookMs;
 }
 
-Deno.test("hints are delivered no faster than the budget allows; planted bug: hints that cost nothing are faster", async () => {
+Deno.test("hints are delivered no faster than the budget allows; planted bug: hints do not use the budget, and are faster", async () => {
   const tookMs = await givingBackMs({});
   assert(tookMs > 5_000, `${tookMs}`);
   const unpaidMs = await givingBackMs({ handoff: { costOf: () => 0 } });
@@ -157,7 +157,7 @@ async function diskBytes(world: Simulation, settings: BudgetSettings, times: num
   return diskBytes;
 }
 
-Deno.test("a log is not cleaned while background work is paused, unless most of it is dead data", async () => {
+Deno.test("the log of a store is not cleaned while background work is paused, unless most of the log is dead data", async () => {
   const world = new Simulation({ seed: 1 });
   const [free, paused, pressed] = await world.complete(Promise.all([
     diskBytes(world, FREE, 60),

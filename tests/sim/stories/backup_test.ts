@@ -119,7 +119,7 @@ for (const engine of ENGINES) {
     assertEquals(await readsAfter(byHand(), engine), new Set(["old"]));
   });
 
-  Deno.test(`a restored node fetches the writes it missed, and uses a new actor id (${engine})`, () =>
+  Deno.test(`a restored node fetches the writes it missed, and uses a new id in version vectors (${engine})`, () =>
     onStage({ nodes: 3, node: { storage: { engine } } }, async (stage) => {
       const { cluster, until } = stage;
       const client = await cluster.connect({ to: [0, 1] });

@@ -50,10 +50,10 @@ Deno.test("the tombstone of a deleted key is removed from all replicas, and the 
     assertEquals((await one.get("k1", { r: 3 })).texts(), []);
   }));
 
-Deno.test("FAULTS 75: the long version clock of a key is shortened, and contexts that were read before stay valid", () =>
+Deno.test("FAULTS 75: the long version vector of a key is shortened, and contexts that were read before stay valid", () =>
   onStage({ nodes: NODES, cores: SOON }, async (stage) => {
     const { cluster, sleep, until } = stage;
-    // A node uses a new actor id after each start, and each id adds an entry to the version clock.
+    // A node uses a new actor id after each start, and each id adds an entry to the version vector.
     for (let start = 0; start < 5; start++) {
       for (let node = 0; node < NODES; node++) {
         cluster.kill(node);
@@ -180,7 +180,7 @@ Deno.test("an outdated hint from an older copy of a disk is refused and deleted 
 /** Hints are never delivered, because their recipient does not exist. */
 const KEPT: NodeCores = { ...SOON, handoff: { recipientsOf: () => ["ff".repeat(16)] } };
 
-Deno.test("while a node holds hints, no round of collection ends, and no tombstone is collected", () =>
+Deno.test("while a node holds hints, no round of tombstone collection ends, and no tombstone is removed", () =>
   onStage({ nodes: 4, cores: KEPT }, async (stage) => {
     const { cluster, sleep, until } = stage;
     await using guide = await client(stage);

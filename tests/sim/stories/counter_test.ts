@@ -23,7 +23,7 @@ Deno.test("60 concurrent increments by three clients all count, and no two clien
     assertEquals((await failureOf(clients[0]!.increment("name"))).code, "not-a-number");
   }));
 
-Deno.test("a key can have many items, which are listed in order and once each", () =>
+Deno.test("a key can have many named items, and a listing returns each of them once, in order", () =>
   onStage({ nodes: 3 }, async ({ cluster }) => {
     const client = await cluster.connect();
     const items = client.items("cart");
@@ -66,7 +66,7 @@ async function countThroughFaults(seed: number): Promise<{ number: number; sure:
 }
 
 for (let seed = 1; seed <= 5; seed++) {
-  Deno.test(`while things go wrong, no acknowledged increment is lost, and none counts twice (seed ${seed})`, async () => {
+  Deno.test(`during random faults, no acknowledged increment is lost, and none counts twice (seed ${seed})`, async () => {
     const { number, sure, doubtful } = await countThroughFaults(seed);
     const isRight = number >= sure && number <= sure + doubtful;
     assert(isRight && sure > 20, `${number} after ${sure} increments and ${doubtful} in doubt`);

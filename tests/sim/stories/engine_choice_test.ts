@@ -83,7 +83,7 @@ for (const [first, second] of PAIRS) {
   });
 }
 
-Deno.test("a node does not start if another engine's store is damaged, because it may hold data", () => {
+Deno.test("a node does not start if its directory has a damaged store of another engine, because that store may hold data", () => {
   const storage: { engine: EngineName } = { engine: "memory" };
   return onStage({ nodes: 1, node: { storage } }, async (stage) => {
     const { cluster, world } = stage;

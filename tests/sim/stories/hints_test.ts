@@ -187,10 +187,10 @@ function mintAgain(cores: NodeCores = {}): Promise<void> {
   });
 }
 
-Deno.test("a write that a stand-in accepts after a handoff does not replace the write that it delivered before", () =>
+Deno.test("a write that a stand-in accepts after a handoff does not replace the write that the stand-in has handed over", () =>
   mintAgain());
 
-Deno.test("planted bug: a hint store keeps its actor id after handoff, and a write is lost", () =>
+Deno.test("planted bug: a hint store keeps its id in version vectors after a handoff, and a write is lost", () =>
   assertCaught(mintAgain({ hintStore: { mustRenew: () => false } })));
 
 Deno.test("planted bug: hints go to the wrong owner, and the right one lacks the write", () => {

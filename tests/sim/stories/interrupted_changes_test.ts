@@ -141,7 +141,7 @@ Deno.test("hints for moving partitions go to the owners that are up, and are kep
     for (const key of KEYS) assertEquals((await client.get(key, { r: 3, sloppy: false })).texts(), ["first"]);
   }));
 
-Deno.test("after a partition has moved, old hints do not count for reads if enough new owners are up", async () => {
+Deno.test("after a partition has moved, reads ignore hints for its old owners if enough new owners are up", async () => {
   for (const lost of [0, 1, 2, 4]) {
     const cores: NodeCores = { mover: { isSettled: () => false } };
     await onStage({ nodes: 4, cores }, async (stage) => {
@@ -207,12 +207,12 @@ for (const [what, cores] of Object.entries(PLANTED)) {
   });
 }
 
-Deno.test("with R = 1, no write is lost while partitions move, even if new owners take over before the copy is made", async () => {
+Deno.test("with R = 1, no write is lost while partitions move, even if new owners take over before they have the data", async () => {
   for (let seed = 1; seed <= 5; seed++) assertEquals(await lostWith({}, seed), 0);
   // Owners change before the copy is made. This planted bug does no harm: without a copy an owner does not count.
   assertEquals(await lostWith({ mover: { isCopied: () => true } }, 1), 0);
 });
 
-Deno.test("a dead proposer's ballot does not block a ring change, because the next ballot is higher (5127)", async () => {
+Deno.test("a dead proposer's ballot does not block a ring change, because the next ballot is higher (seed 5127)", async () => {
   assertEquals((await simulate(planOf(5127, { kind: "mixed" }))).violations, []);
 });

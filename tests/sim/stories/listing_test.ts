@@ -51,7 +51,7 @@ Deno.test("listing: deleted and expired keys are not returned", () =>
     assertEquals(await keysOf(client), keys.slice(60));
   }));
 
-Deno.test("listing: one of three nodes may be dead; if two are dead, the listing fails", () =>
+Deno.test("listing: it works while one of three nodes is dead, and fails while two are dead", () =>
   onStage({ nodes: 3 }, async ({ cluster }) => {
     const client = await cluster.connect({ to: [0] });
     const keys = await fill(client, 300);
@@ -90,21 +90,21 @@ Deno.test("listing: a node that has missed writes and deletes still lists the ri
   assertEquals(await mistakesOf({}, 4), { missing: [], deleted: [] }); // most partitions are empty
 });
 
-Deno.test("planted bug is caught: only the keys of one owner are listed", async () => {
+Deno.test("planted bug is caught: a listing contains only the keys that one owner has", async () => {
   const { missing } = await mistakesOf({
     keyLister: { merged: (pages) => LISTING_CORE.merged(pages.slice(0, 1)) },
   });
   assertEquals(missing.length, 100);
 });
 
-Deno.test("planted bug is caught: a partition is skipped if one owner has no keys of it", async () => {
+Deno.test("planted bug is caught: a listing skips a partition if one of its owners has no keys", async () => {
   const isEmpty = (digests: readonly (Uint8Array | null)[]) =>
     digests.some((digest) => LISTING_CORE.isEmpty([digest]));
   const { missing } = await mistakesOf({ keyLister: { isEmpty } }, 4);
   assert(missing.length > 0);
 });
 
-Deno.test("planted bug is caught: only one of several different objects is fetched", async () => {
+Deno.test("planted bug is caught: if the owners have different versions of a key, a listing fetches only one of them", async () => {
   const { deleted } = await mistakesOf({
     keyLister: {
       merged(pages) {
@@ -136,11 +136,11 @@ async function listedAfterLoss(cores: NodeCores): Promise<string[] | ClientError
   return outcome;
 }
 
-Deno.test("listing: it fails if the copies of too many owners are incomplete", async () => {
+Deno.test("listing: it fails if too many owners of a partition have incomplete copies", async () => {
   assertEquals(await listedAfterLoss({}), "quorum-unmet");
 });
 
-Deno.test("listing: a partition does not count as empty because all its owners have lost their copies", () => {
+Deno.test("listing: if all owners of a partition have lost their data, the listing fails, and does not omit the partition", () => {
   const node = { storage: { engine: "memory" as const, persist: false } };
   const onlyFirst = (_: unknown, partition: number) => partition === 0 ? [] : [NOBODY];
   const cores = { antiEntropy: { partnersOf: () => [] }, refiller: { sourcesOf: onlyFirst } };
@@ -157,7 +157,7 @@ Deno.test("listing: a partition does not count as empty because all its owners h
   });
 });
 
-Deno.test("planted bug is caught: incomplete copies count", async () => {
+Deno.test("planted bug is caught: a listing trusts incomplete copies of a partition", async () => {
   assert(Array.isArray(await listedAfterLoss({ keyLister: { counts: ({ ok }) => ok } })));
 });
 

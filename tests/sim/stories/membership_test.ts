@@ -35,7 +35,7 @@ for (
     [
       "cluster name",
       { cluster: "other" },
-      /cluster name: denamo in the cluster, other at loner4001\.invalid:4001/,
+      /cluster name: denamo in the cluster, other at loner4001\.invalid:4001; .* --cluster denamo$/,
     ],
     ["partition count", { partitions: 32 }, /partition count: 16 in the cluster, 32 at/],
     ["N", { quorum: { n: 2, r: 1, w: 1 } }, /N: 3 in the cluster, 2 at/],
@@ -53,7 +53,7 @@ for (
     }));
 }
 
-Deno.test("of two changes that were planned for the same ring, only one is made, although both begin at once", () =>
+Deno.test("if two membership changes that were planned for the same ring begin at once, only one of them is made", () =>
   onStage({ nodes: 3 }, async (stage) => {
     const { cluster } = stage;
     const joiners = [await loner(stage, 4001), await loner(stage, 4002)];
@@ -75,7 +75,10 @@ Deno.test("a node that holds data cannot join, and the error says so", () =>
     await client.put("k", "v");
     const mine = await join(client, stage.cluster.node(0).address);
     assert(!mine.ok && mine.code === "has-data");
-    assertMatch(mine.message, /^loner4001\.invalid:4001 holds 1 key in \S+;/);
+    assertMatch(
+      mine.message,
+      /^loner4001\.invalid:4001 holds 1 key in \S+;.* move that directory away, .* --seeds node1/,
+    );
     await client.put("k", "w", { context: (await client.get("k")).context }); // the node accepts writes again
   }));
 
@@ -249,7 +252,7 @@ Deno.test("a node that loses power while it joins can join after its restart", a
   }
 });
 
-Deno.test("a restarted node learns from others that it had joined before its restart (985002168)", async () => {
+Deno.test("a restarted node learns from others that it had joined before its restart (seed 985002168)", async () => {
   let inDoubt = 0;
   for (let delayMs = 0; delayMs < 6; delayMs += 0.4) {
     await onStage({ nodes: 3 }, async (stage) => {

@@ -77,13 +77,13 @@ async function disagreement(stage: Stage): Promise<{ replicas: number[]; client:
 /** Without anti-entropy, so that only reads repair replicas. */
 const UNMENDED: NodeCores = { antiEntropy: { partnersOf: () => [] } };
 
-Deno.test("RLDB flaw 1: if the replicas hold v2, v1 and nothing, a read with R = 2 merges them and finds v2", () =>
+Deno.test("if the replicas hold v2, v1 and nothing, a read with R = 2 finds v2 (in RLDB, denamo's predecessor, it failed)", () =>
   onStage({ nodes: 3, cores: UNMENDED }, async (stage) => {
     const { client } = await disagreement(stage);
     assertEquals((await client.get("k", { r: 2 })).texts(), ["22"]);
   }));
 
-Deno.test("RLDB flaw 1, planted: a read that waits for identical replies fails", () =>
+Deno.test("planted bug of RLDB, denamo's predecessor: a read waits for identical replies, and fails", () =>
   onStage({
     nodes: 3,
     cores: { ...UNMENDED, coordinator: { readQuorum: (options) => new IdenticalReplies(options) } },
@@ -117,13 +117,13 @@ function putPastDeadPrimary(
   });
 }
 
-Deno.test("RLDB flaw 2: if the first owner of a key is dead, another owner takes the put", () =>
+Deno.test("if the first owner of a key is dead, another owner takes the put (in RLDB, denamo's predecessor, it failed)", () =>
   putPastDeadPrimary({}, async (put, client) => {
     await put;
     assertEquals((await client.get("k", { r: 1 })).texts(), ["v"]);
   }));
 
-Deno.test("RLDB flaw 2, planted: a put that tries only the first owner fails", () => {
+Deno.test("planted bug of RLDB, denamo's predecessor: a put tries only the first owner, and fails", () => {
   const firstOnly: typeof preferenceList = (ring, partition) => preferenceList(ring, partition).slice(0, 1);
   return putPastDeadPrimary({ coordinator: { preferenceList: firstOnly } }, async (put) => {
     await failureOf(put);

@@ -27,7 +27,7 @@ async function clustersOf(clients: readonly Client[]): Promise<string[]> {
 }
 
 for (let seed = 1; seed <= 12; seed++) {
-  Deno.test(`three nodes that ask each other in a circle to let them join form one cluster (seed ${seed})`, () =>
+  Deno.test(`if three nodes ask each other in a circle to let them join, they form one cluster (seed ${seed})`, () =>
     onStage({ nodes: 1, seed }, async (stage) => {
       const clients = await Promise.all(PORTS.map((port) => start(stage, port, [])));
       const joinAll = () =>

@@ -74,7 +74,7 @@ function attributeOf(spans: readonly Exported[], name: string, key: string): unk
 
 const SYNC = "sync the journal";
 
-Deno.test("traces: a write shows its coordinator, the replicas on all nodes and their journals", () =>
+Deno.test("traces: the trace of a write shows its coordinator, the replicas on all nodes and their journals", () =>
   withTraces(3, async (cluster, spans) => {
     await using client = await cluster.connect({ to: [0] });
     await client.put("k", "v");
@@ -101,7 +101,7 @@ Deno.test("traces: a write shows its coordinator, the replicas on all nodes and 
     assertEquals(attributeOf(spans, "read", "denamo.siblings"), ["2"]);
   }));
 
-Deno.test("traces: while a node is down, a write shows its stand-in, and a read shows which nodes answered", () =>
+Deno.test("traces: while a node is down, the trace of a write shows its stand-in, and that of a read which nodes answered", () =>
   withTraces(4, async (cluster, spans) => {
     await using client = await cluster.connect({ to: [0] });
     const { replicas } = await client.admin("explain", { key: encodeUtf8("k"), timeoutMs: 1_000 });

@@ -70,7 +70,7 @@ Deno.test("if members are upgraded one by one, and one is downgraded, no call fa
   assertEquals([between("node"), between("client")], [["to 3.0", NEWEST], ["to 3.0", NEWEST]]);
 });
 
-Deno.test("a member with another major version is refused, and both sides log which node to upgrade", async () => {
+Deno.test("a member with another major protocol version is refused, and both sides log which node to upgrade", async () => {
   const versions = [NEW, NEW, NEW];
   const log: string[] = [];
   const options = {

@@ -45,7 +45,7 @@ function sceneAt(view: { fromMs: number; toMs: number }) {
   return { ...scene, ...SIZE, lanes, view, ticks, theme: (name: string) => name };
 }
 
-Deno.test("page: every event is drawn, and has a tooltip", () => {
+Deno.test("timeline page: every event is drawn, and has a tooltip", () => {
   const scene = sceneAt({ fromMs: 0, toMs: 1 });
   const { context, words } = countingContext();
   for (const event of JSON.parse(DATA).events) {
@@ -58,7 +58,7 @@ Deno.test("page: every event is drawn, and has a tooltip", () => {
   for (const word of ["put key0", "got key0"]) assert(words.includes(word), word);
 });
 
-Deno.test("page: pointing at the middle of an arrow or bar finds its events; pointing elsewhere finds none", () => {
+Deno.test("timeline page: pointing at the middle of an arrow or bar finds its events; pointing elsewhere finds none", () => {
   const [call] = report.operations;
   const view = { fromMs: call!.startMs - 2, toMs: call!.startMs + 8 };
   const hits = drawScene(countingContext().context, sceneAt(view));
@@ -70,7 +70,7 @@ Deno.test("page: pointing at the middle of an arrow or bar finds its events; poi
   }
 });
 
-Deno.test("page: when the view is zoomed out, messages that would cover each other are drawn as one arrow", () => {
+Deno.test("timeline page: when the view is zoomed out, messages that would cover each other are drawn as one arrow", () => {
   const near = countingContext();
   const far = countingContext();
   drawScene(near.context, sceneAt({ fromMs: 0, toMs: 50_000 }));
@@ -92,7 +92,7 @@ const span = fc.tuple(
 )
   .map(([fromMs, length]) => ({ fromMs, toMs: fromMs + length }));
 
-Deno.test("page: the index finds the same events in a period of time as a search through all events", () => {
+Deno.test("timeline page: the index finds the same events in a period of time as a search through all events", () => {
   const some = fc.array(fc.tuple(fc.nat(50), fc.option(fc.nat(20))), { maxLength: 30 });
   fc.assert(fc.property(some, fc.nat(60), fc.nat(20), (pairs, fromMs, length) => {
     const events = pairs.map(([atMs, took]) => ({ atMs, endMs: took === null ? null : atMs + took }))
@@ -103,7 +103,7 @@ Deno.test("page: the index finds the same events in a period of time as a search
   }));
 });
 
-Deno.test("page: the view stays within the timeline, and zooming keeps the time under the mouse in place", () => {
+Deno.test("timeline page: the view stays within the timeline, and zooming keeps the time under the mouse in place", () => {
   const whole = { fromMs: 0, toMs: 100_000 };
   fc.assert(
     fc.property(span, fc.double({ min: 0.01, max: 100, noNaN: true }), fc.nat(1500), (asked, factor, x) => {
@@ -122,7 +122,7 @@ Deno.test("page: the view stays within the timeline, and zooming keeps the time 
   );
 });
 
-Deno.test("page: the time axis has at most the wanted number of marks, each with a different label", () => {
+Deno.test("timeline page: the time axis has at most the wanted number of marks, each with a different label", () => {
   fc.assert(fc.property(span, fc.integer({ min: 1, max: 20 }), (view, most) => {
     const marks = ticks(view, most);
     assert(marks.length <= most + 1, `${marks.length} of ${most}`);
@@ -131,7 +131,7 @@ Deno.test("page: the time axis has at most the wanted number of marks, each with
   }));
 });
 
-Deno.test("page: faults that overlap in time are drawn in different rows", () => {
+Deno.test("timeline page: faults that overlap in time are drawn in different rows", () => {
   const stretches = fc.array(fc.tuple(fc.nat(50), fc.nat(20)), { maxLength: 20 }).map((pairs) =>
     pairs.map(([fromMs, length]) => ({ fromMs, toMs: fromMs + length })).sort((a, b) => a.fromMs - b.fromMs)
   );
@@ -221,14 +221,14 @@ function open(hash = "") {
   return { at, groups, violation, document, window, addresses, shown: () => at("shown").textContent };
 }
 
-Deno.test("page: it shows the period and the key that its URL names, and keeps the URL up to date", () => {
+Deno.test("timeline page: it shows the period and the key that its URL names, and keeps the URL up to date", () => {
   const { shown, addresses, at } = open("#from=1000&to=3000&key=key0");
   assertEquals(shown(), "2.00 s from 1000.0 ms");
   assertEquals(at("key").value, "key0");
   assertEquals(addresses.at(-1), "#from=1000.00&to=3000.00&key=key0");
 });
 
-Deno.test("page: the mouse wheel, dragging, keys and buttons move or zoom the view", () => {
+Deno.test("timeline page: the mouse wheel, dragging, keys and buttons move or zoom the view", () => {
   const { shown, at, document, addresses } = open("#from=1000&to=3000");
   const canvas = at("canvas");
   const moves: [string, () => void][] = [
@@ -260,7 +260,7 @@ Deno.test("page: the mouse wheel, dragging, keys and buttons move or zoom the vi
   assert(shown().endsWith("from 0.0 ms"));
 });
 
-Deno.test("page: a click on a violation shows the period of all calls that it names, and only the calls of its key", () => {
+Deno.test("timeline page: a click on a violation shows the period of all calls that it names, and only the calls of its key", () => {
   const { at, violation, addresses } = open();
   violation.fire("click");
   assertEquals(at("key").value, "key0");
@@ -271,7 +271,7 @@ Deno.test("page: a click on a violation shows the period of all calls that it na
   }
 });
 
-Deno.test("page: buttons show and hide groups of messages, and the mouse shows the tooltip of an event", () => {
+Deno.test("timeline page: buttons show and hide groups of messages, and the mouse shows the tooltip of an event", () => {
   const { groups, at } = open();
   const pressed = () => groups.map(({ attributes }) => attributes.get("aria-pressed"));
   assertEquals(pressed(), ["true", "false"]);

@@ -1,0 +1,95 @@
+import fc from "fast-check";
+import { encodeUtf8, equalBytes } from "../runtime/bytes.ts";
+import { crc32c } from "../runtime/crc32c.ts";
+import { assert, assertEquals } from "../runtime/testing/assert.ts";
+import { counterOf } from "./clock.ts";
+import { decodeObject, encodeObject } from "./codec.ts";
+import { LONG } from "./history.ts";
+import { merge } from "./merge.ts";
+import { mint, type StoredObject, verifyValues } from "./object.ts";
+import { counterIn, isSimple, replaces } from "./simple.ts";
+
+const ACTORS = ["a1", "b2", "c3"].map((byte) => byte.repeat(16));
+
+/** Clients write a key, each with the context of an earlier object, or of none. Returns all objects that exist. */
+const histories = fc.array(
+  fc.record({
+    actor: fc.nat(2),
+    onto: fc.constantFrom(0, 0, 0, 1, 2),
+    seen: fc.constantFrom(0, 0, 0, 1, 9),
+    value: fc.constantFrom("", "v", "value"),
+    is: fc.constantFrom("put", "put", "put", "delete", "expiring", "merge", "retry"),
+  }),
+  { maxLength: 24 },
+).map((steps) => {
+  const objects: (StoredObject | null)[] = [null];
+  const latest = (back: number) => objects[Math.max(0, objects.length - 1 - back)]!;
+  steps.forEach(({ actor, onto, seen, value: text, is }, n) => {
+    const [local, other] = [latest(onto), latest(seen)];
+    if (is === "merge") return void objects.push(local && other && merge(local, other));
+    const value = is === "delete" ? null : encodeUtf8(text);
+    const outcome = mint(local, {
+      context: other?.clock ?? [],
+      value,
+      crc32c: value === null ? 0 : crc32c(value),
+      requestId: `${is === "retry" ? n - 1 : n}`.padStart(32, "0"),
+      wallMs: 1e12 + n % 3,
+      expiresMs: is === "expiring" ? 5 : undefined,
+      dot: { actor: ACTORS[actor]!, counter: n + 1 },
+    });
+    if (outcome.ok) objects.push(outcome.object);
+  });
+  return objects.filter((object) => object !== null);
+});
+
+Deno.test("simple objects: an object is simple if it has a short history, and a single value that does not expire", () => {
+  let simple = 0;
+  fc.assert(fc.property(histories, (objects) => {
+    for (const object of objects) {
+      const { clock, siblings: [first, ...others], replaced } = object;
+      const isPlain = !first!.tombstone && first!.expiresMs === undefined && first!.also === undefined;
+      const expected = others.length === 0 && isPlain && clock.length + replaced.length / 15 < LONG;
+      const record = encodeObject(object);
+      assertEquals(isSimple(record), expected);
+      for (const actor of ACTORS) assertEquals(counterIn(record, actor), counterOf(clock, actor));
+      if (expected) simple++;
+    }
+  }));
+  assert(simple > 100);
+});
+
+Deno.test("simple objects: if one object replaces another one, merging the two gives exactly the newer object", () => {
+  let replaced = 0;
+  fc.assert(
+    fc.property(histories, (objects) => {
+      const records = objects.map((object) => encodeObject(object));
+      records.forEach((newer, i) => {
+        if (!isSimple(newer)) return;
+        records.forEach((older, j) => {
+          if (!replaces(newer, older)) return;
+          replaced++;
+          const merged = encodeObject(merge(objects[j]!, objects[i]!));
+          assert(equalBytes(merged, newer) && !equalBytes(older, newer));
+        });
+      });
+    }),
+    { numRuns: 500 },
+  );
+  assert(replaced > 100);
+});
+
+Deno.test("simple objects: damaged bytes that cannot be decoded never count as a simple object", () => {
+  const damage = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { minLength: 1, maxLength: 2 });
+  fc.assert(
+    fc.property(histories, damage, fc.nat(200), (objects, changes, kept) => {
+      for (const object of objects) {
+        const record = encodeObject(object).slice();
+        for (const [at, byte] of changes) record[at % record.length] = byte;
+        for (const bytes of [record, record.subarray(0, kept)]) {
+          if (isSimple(bytes)) assert(verifyValues(decodeObject(bytes)));
+        }
+      }
+    }),
+    { numRuns: 500 },
+  );
+});

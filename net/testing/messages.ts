@@ -1,0 +1,24 @@
+import type { Message } from "../wire/messages/message.ts";
+import { ADMIN, ADMIN_REPLY, CONTROL, CONTROL_REPLY } from "../wire/messages/control.ts";
+import { ABOUT, HELLO, PING, PONG, REFUSED, WELCOME } from "../wire/messages/handshake.ts";
+import {
+  KEEP,
+  READ,
+  READ_ANSWER,
+  READ_HINT,
+  STORED,
+  WRITE,
+  WRITE_ANSWER,
+} from "../wire/messages/replicas.ts";
+import { DONE, FAILED, GET, GOT, PUT } from "../wire/messages/requests.ts";
+
+/** All messages. Their numbers are never reused: the number of a removed message moves to {@link RESERVED}. */
+export const MESSAGES: readonly Message<never>[] = [
+  ...[HELLO, WELCOME, REFUSED, PING, PONG, ABOUT],
+  ...[GET, PUT, GOT, DONE, FAILED],
+  ...[READ, READ_ANSWER, WRITE, WRITE_ANSWER, KEEP, READ_HINT, STORED],
+  ...[CONTROL, CONTROL_REPLY, ADMIN, ADMIN_REPLY],
+] as unknown as readonly Message<never>[];
+
+/** Numbers that no message may use. 0 is one of them, so that a buffer full of zeros is never a valid message. */
+export const RESERVED: readonly number[] = [0];
