@@ -15,10 +15,11 @@ import {
   CoordinatorClient,
   type GetTerms,
   type PutTerms,
+  type WriteTerms,
 } from "../actors/requests/coordinator_client.ts";
 import type { Change, Expiry } from "../actors/lead/change.ts";
 import type { ChangeOutcome, LeadProtocol } from "../actors/lead/protocol.ts";
-import { JoinedRequests } from "../actors/requests/joined_requests.ts";
+import { type Done, JoinedRequests } from "../actors/requests/joined_requests.ts";
 import type {
   FirstItem,
   FirstItemRequest,
@@ -30,7 +31,6 @@ import type {
 } from "../actors/listing/protocol.ts";
 import { narrowed, readable } from "../actors/listing/rights.ts";
 import { clientKeyOf, storedKeyOf } from "../actors/objects/stored_key.ts";
-import { toHex } from "../actors/runtime/bytes.ts";
 import { LIMITS } from "../actors/runtime/limits.ts";
 import { AskError, type Ref } from "../actors/runtime/protocol.ts";
 import { definitely } from "./client/errors.ts";
@@ -91,6 +91,13 @@ async function askLister<T>(
   }
 }
 
+const NO_TERMS: GetTerms = {};
+const TOO_MANY_WRITES = definitely("overloaded", "too many writes of this key at the same time; try again");
+export const BAD_CONTEXT: Failure = definitely(
+  "bad-context",
+  "the context is damaged, or does not come from this cluster",
+);
+
 /** Makes requests for clients. The promises never reject: they resolve to a result or a `Failure`. */
 export class Requests {
   /** The node is stopping, and new requests are refused. */
@@ -115,13 +122,18 @@ export class Requests {
     this.#lead = context.ref<LeadProtocol>("lead");
   }
 
-  /** Read a key. Concurrent reads of the same key without `terms` may share an answer. */
+  /** Read a key, and pass the outcome to `done`. Concurrent reads of the same key without `terms` may share it. */
+  submitGet(user: User | null, key: Uint8Array, terms: GetTerms | undefined, done: Done<GetOutcome>): void {
+    const answer = this.#counting(false, done);
+    const refusal = this.#refusalOf(user, "read", key);
+    if (refusal !== null) answer(refusal);
+    else if (terms !== undefined) this.coordinator.submitGet(key, terms, answer);
+    else this.#reads.run(key, (done) => this.coordinator.submitGet(key, NO_TERMS, done), true, answer);
+  }
+
+  /** Read a key. The context of the answer is sealed, so that a client may get it. */
   async get(user: User | null, key: Uint8Array, terms?: GetTerms): Promise<GetOutcome> {
-    const read = () => this.coordinator.get(key, terms);
-    const outcome = this.#refusalOf(user, "read", key) ??
-      this.#sealed(terms === undefined ? await this.#reads.run(toHex(key), read, true) : await read());
-    this.figures.count(false, outcome);
-    return outcome;
+    return this.#sealed(await new Promise((done) => this.submitGet(user, key, terms, done)));
   }
 
   /** Write a key. If `value` is null, the key is deleted. */
@@ -131,54 +143,53 @@ export class Requests {
     value: Uint8Array | null,
     terms: PutTerms = {},
   ): Promise<PutOutcome> {
-    const outcome = this.#refusalOf(user, "write", key) ?? validateValue(value) ??
-      await this.#put(key, value, terms);
-    this.figures.count(true, outcome);
-    return outcome;
-  }
-
-  async #put(key: Uint8Array, value: Uint8Array | null, terms: PutTerms): Promise<PutOutcome> {
     const context = terms.context && this.seal.open(terms.context);
-    if (terms.context !== undefined && context === null) {
-      return definitely("bad-context", "the context is damaged, or does not come from this cluster");
-    }
-    return this.#sealed(
-      terms.replace
-        ? await this.#replace(key, value, terms, false)
-        : await this.coordinator.put(key, value, { ...terms, context: context ?? null }),
-    );
+    const refusal = this.#refusalOf(user, "write", key) ?? validateValue(value) ??
+      (context === null ? BAD_CONTEXT : null);
+    const outcome = await new Promise<PutOutcome>((done) => {
+      const answer = this.#counting(true, done);
+      if (refusal !== null) answer(refusal);
+      else if (terms.replace) this.#replace(key, value, { ...terms, context: null }, false, answer);
+      else this.coordinator.submitPut(key, value, { ...terms, context: context ?? null }, answer);
+    });
+    return this.#sealed(outcome);
   }
 
   /** Replace all acknowledged values of a key. If several calls wait for one key, only the last value is written. */
-  async replace(
+  replace(
     user: User | null,
     key: Uint8Array,
     value: Uint8Array,
     expiry: Expiry,
-  ): Promise<{ readonly ok: true } | Failure> {
-    const outcome = this.#refusalOf(user, "write", key) ?? validateValue(value) ??
-      await this.#replace(key, value, expiry, true);
-    this.figures.count(true, outcome);
-    return outcome;
+    done: Done<PutOutcome>,
+  ): void {
+    const answer = this.#counting(true, done);
+    const refusal = this.#refusalOf(user, "write", key) ?? validateValue(value);
+    if (refusal !== null) answer(refusal);
+    else this.#replace(key, value, { replace: true, expiresMs: expiry.expiresMs }, true, answer);
   }
 
   #replace(
     key: Uint8Array,
     value: Uint8Array | null,
-    terms: PutTerms,
+    terms: WriteTerms,
     mayBeJoined: boolean,
-  ): Promise<PutOutcome> {
-    const { clock } = this.context.environment;
-    const deadline = clock.now() + (terms.timeoutMs ?? LIMITS.defaultDeadlineMs);
-    const write = (): Promise<PutOutcome> => {
-      const timeoutMs = deadline - clock.now();
-      if (timeoutMs > 0) {
-        return this.coordinator.put(key, value, { ...terms, context: null, replace: true, timeoutMs });
-      }
-      const message = "too many writes of this key at the same time; try again";
-      return Promise.resolve(definitely("overloaded", message));
+    answer: Done<PutOutcome>,
+  ): void {
+    const deadline = this.coordinator.deadlineOf(terms);
+    const send = (done: Done<PutOutcome>) => {
+      if (this.context.environment.clock.now() >= deadline) done(TOO_MANY_WRITES);
+      else this.coordinator.submitPut(key, value, terms, done, deadline);
     };
-    return this.#writes.run(toHex(key), write, mayBeJoined);
+    this.#writes.run(key, send, mayBeJoined, answer);
+  }
+
+  /** Returns a function that counts an outcome for the metrics, and passes it to `done`. */
+  #counting<T extends GetOutcome | PutOutcome>(isWrite: boolean, done: Done<T>): Done<T> {
+    return (outcome) => {
+      this.figures.count(isWrite, outcome);
+      done(outcome);
+    };
   }
 
   /** Make a change that depends on the present value of a key; see `actors/lead/lead.ts`. */

@@ -12,6 +12,7 @@ import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
 import { crc32c } from "../runtime/crc32c.ts";
 import type { Handlers, Ref } from "../runtime/protocol.ts";
 import { LIMITS } from "../runtime/limits.ts";
+import { NumberMap } from "../runtime/number_map.ts";
 import { Recent } from "../runtime/recent.ts";
 import type { ReadAnswer, WriteAnswer } from "../replica_store/protocol.ts";
 import type { NodeId, RequestId } from "../objects/ids.ts";
@@ -24,8 +25,7 @@ import type { CoordinatorCore } from "./core.ts";
 import { DeliveryUnderWay } from "./delivery.ts";
 import { Nodes } from "./nodes.ts";
 import { GetUnderWay } from "./get_request.ts";
-import type { ReadTerms } from "./key_read.ts";
-import { PutUnderWay } from "./put_request.ts";
+import { type PutTerms, PutUnderWay } from "./put_request.ts";
 import type { GossiperProtocol } from "../gossiper/protocol.ts";
 import type { Liveness } from "../gossiper/rumour.ts";
 import type {
@@ -98,7 +98,7 @@ export class Coordinator {
   readonly #counts = { gets: 0, puts: 0, failures: {} as Record<string, number> };
   /** The actor that got the last outcome. It is cached, because it usually gets the next outcome, too. */
   #receiver: Ref<OriginProtocol> | null = null;
-  readonly #underWay = new Map<number, UnderWay>();
+  readonly #underWay = new NumberMap<UnderWay>();
   /** Reads whose clients have their answer, oldest first. They only wait for slow replicas, to repair them. */
   readonly #lingering = new Set<GetUnderWay>();
   /** Maps the request id of each recent forwarded write to the sender's number for it, to ignore repeated messages. */
@@ -155,7 +155,7 @@ export class Coordinator {
         ),
       liveness: ({ node, liveness }) => this.onLiveness(node, liveness),
       peerLost: ({ node }) => {
-        for (const request of [...this.#underWay.values()]) {
+        for (const request of this.#underWay.values()) {
           request.onPeerLost(node);
           this.#settle(request);
         }
@@ -189,13 +189,12 @@ export class Coordinator {
       }
     }
     const request = this.context.tracer.follow("write", received);
-    const { r, w } = this.#quorum;
-    const terms = this.#admit(request, "W", request.w === 0 ? w : request.w);
-    if (terms !== null) this.#begin(new PutUnderWay(request, { ...terms, r }, this.#nextTicket++, this));
+    const terms = this.#admit(request, "W", request.w === 0 ? this.#quorum.w : request.w);
+    if (terms !== null) this.#begin(new PutUnderWay(request, terms, this.#nextTicket++, this));
   }
 
   /** Returns the conditions under which a request succeeds. Refuses a request that cannot begin, and returns null. */
-  #admit(request: GetRequest | PutRequest, name: string, needed: number): ReadTerms | null {
+  #admit(request: GetRequest | PutRequest, name: string, needed: number): PutTerms | null {
     const refusal = this.#refusal(request.deadline, name, needed);
     if (refusal !== null) {
       this.#send(request, refusal);
@@ -203,7 +202,7 @@ export class Coordinator {
     }
     request.span?.set({ needed });
     const { sloppy = this.options.quorum.sloppy, patient = false } = request;
-    return { needed, sloppy, patient };
+    return { needed, sloppy, patient, asksAll: false, r: this.#quorum.r };
   }
 
   #refusal(deadline: number, name: string, needed: number): Failure | null {
@@ -322,7 +321,7 @@ export class Coordinator {
     this.nodes.setRing(ring);
     this.#quorum = this.#quorumIn(ring);
     this.#tellReach();
-    for (const request of [...this.#underWay.values()]) this.#settle(request);
+    for (const request of this.#underWay.values()) this.#settle(request);
   }
 
   #quorumIn(ring: Ring): Quorum {

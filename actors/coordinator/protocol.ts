@@ -90,7 +90,7 @@ export interface Origin {
 export interface ClientRequest extends Origin, Traced {
   readonly key: Uint8Array;
   /** Whether stand-ins may count in place of replicas that are away. If absent, the node's configuration decides. */
-  readonly sloppy?: boolean;
+  readonly sloppy?: boolean | undefined;
   /** Whether to wait for silent nodes until the deadline. By default, they count as lost after one second. */
   readonly patient?: boolean;
   /** The time at which the sender stops waiting, on the local monotonic clock. */
@@ -114,7 +114,7 @@ export interface PutRequest extends ClientRequest {
    * for their version vectors, and uses the merged vector as the context. The merged vector is sure to cover all
    * acknowledged writes only if R + W > N and quorums are strict.
    */
-  readonly replace?: boolean;
+  readonly replace?: boolean | undefined;
   /**
    * Whether another node may have made this write already, because it got the write and did not answer. If so, the
    * coordinator first asks R replicas whether they know the request id. It creates a version only if they do not.
@@ -123,21 +123,21 @@ export interface PutRequest extends ClientRequest {
   /** How many replicas must acknowledge the write; 0 means the configured W. */
   readonly w: number;
   /** The value expires after this many milliseconds. If absent, `expiresMs` decides. */
-  readonly ttlMs?: number;
+  readonly ttlMs?: number | undefined;
   /** When the value expires, in milliseconds since the Unix epoch. If this and `ttlMs` are absent, it never expires. */
-  readonly expiresMs?: number;
+  readonly expiresMs?: number | undefined;
   /** The media type of the value, as the client gave it. */
-  readonly contentType?: string;
+  readonly contentType?: string | undefined;
   /**
    * The time when the present value was written. Only set if this write changes the value's expiry time, or deletes an
    * expired value. The write then gets the same time, so that a value that another client sets meanwhile wins.
    */
-  readonly ageMs?: number;
+  readonly ageMs?: number | undefined;
   /**
    * If true, `value` is a decimal number, and the write adds it to the present value (`actors/objects/tally.ts`). Such
    * a write is made at most once: if its outcome is unknown, no other node is asked to make it.
    */
-  readonly adds?: boolean;
+  readonly adds?: boolean | undefined;
   /** The id of the write. All retries of a write have the same id. */
   readonly requestId: RequestId;
   /** Whether another coordinator forwarded the write to this node. If so, this node does not forward it again. */

@@ -29,7 +29,7 @@ import { decodeSeen, encodeContext, type Seen } from "../objects/context.ts";
 import type { NodeId } from "../objects/ids.ts";
 import { knows, seenAfter, seenIn, type StoredObject, valueOf } from "../objects/object.ts";
 import { counted } from "../objects/tally.ts";
-import type { MintAnswer, ReadAnswer, WriteAnswer } from "../replica_store/protocol.ts";
+import type { Mint, MintAnswer, ReadAnswer, WriteAnswer } from "../replica_store/protocol.ts";
 import type { Coordinator } from "./coordinator.ts";
 import { Creation, isCutOff } from "./creation.ts";
 import { KeyRead, type ReadTerms } from "./key_read.ts";
@@ -160,11 +160,11 @@ export class PutUnderWay {
       return this.#fail({ code: "timeout", message, definite: false });
     }
     this.outdated = false; // try this ring again; if it is too old, the node answers `wrong-epoch`
-    const { nodes, ticket, terms: { needed: w, sloppy }, place: { partition, epoch, replicas } } = this;
+    const { nodes, ticket, terms: { needed: w, sloppy }, place: { replicas } } = this;
     this.#phase = { name: "creating", work: new Creation(this, coordinator) };
     this.request.span?.note("coordinators", nodes.nameOf(coordinator));
     const isSent = coordinator === nodes.self
-      ? nodes.create({ ...this.request, ticket, partition, epoch, caughtUp }, this.#standsInFor)
+      ? nodes.create(this.#mint(caughtUp), this.#standsInFor)
       : nodes.forward(coordinator, {
         ...this.request,
         w,
@@ -176,6 +176,18 @@ export class PutUnderWay {
         ticket,
       });
     if (!isSent) this.#tryNext();
+  }
+
+  /** The message that asks this node's store for the version. `...request` would take several times as long. */
+  #mint(caughtUp: boolean): Mint {
+    const { request, ticket, place: { partition, epoch } } = this;
+    const { key, value, crc32c, context, requestId, deadline, trace } = request;
+    const { replace, ttlMs, expiresMs, contentType, ageMs, adds } = request;
+    // deno-fmt-ignore
+    return {
+      key, value, crc32c, context, requestId, deadline, trace, replace, ttlMs, expiresMs, contentType, ageMs, adds,
+      ticket, partition, epoch, caughtUp,
+    };
   }
 
   /** Called when this node's store has created the version, or has refused to. */

@@ -17,11 +17,10 @@ import type { GossiperProtocol } from "../gossiper/protocol.ts";
 import { youngest } from "../objects/conflicts.ts";
 import type { NodeId } from "../objects/ids.ts";
 import { CoordinatorClient } from "../requests/coordinator_client.ts";
-import { JoinedRequests } from "../requests/joined_requests.ts";
+import { type Done, JoinedRequests } from "../requests/joined_requests.ts";
 import { Questions } from "../requests/questions.ts";
 import { partitionOf, preferenceList, type Ring } from "../ring_manager/ring.ts";
 import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
-import { toHex } from "../runtime/bytes.ts";
 import { periodic } from "../runtime/periodic.ts";
 import { AskError } from "../runtime/protocol.ts";
 import { effectOf, ImpossibleChange } from "./change.ts";
@@ -90,7 +89,9 @@ class Lead {
   /** Make a change at this node, after the earlier changes of the same key. `patient`: wait for silent replicas. */
   make(change: IdentifiedChange, patient: boolean): Promise<ChangeOutcome> {
     const deadline = this.#now() + change.timeoutMs;
-    return this.#changes.run(toHex(change.key), () => this.#make(change, deadline, patient), false);
+    const send = (done: Done<ChangeOutcome>) =>
+      this.#make(change, deadline, patient).then(done, this.context.crash);
+    return new Promise((answer) => this.#changes.run(change.key, send, false, answer));
   }
 
   /** Makes a change, but not after the deadline: another lead may have changed the key while this node was paused. */

@@ -6,11 +6,16 @@
  * In each round this node asks every other owner for the digests of the partitions that they share. If a digest differs
  * from its own, the two owners exchange the objects that differ (`exchange.ts`), one partition at a time. This repairs
  * both of them. Still, each owner makes its own comparisons, because it must know when its copy was last complete.
+ *
+ * While clients write to a partition, its digests nearly always differ, because some write has reached only one owner
+ * so far. An exchange would find just these writes. So owners exchange such a partition only every {@link BUSY_MS}, or
+ * after one of them was away.
  */
 
 import type { NodeId } from "../objects/ids.ts";
 import { TREE_ITEMS } from "../replica_store/tree_protocol.ts";
 import { ownersOf, type Ring } from "../ring_manager/ring.ts";
+import { equalBytes } from "../runtime/bytes.ts";
 import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
 import { periodic } from "../runtime/periodic.ts";
 import type { Budget } from "./budget.ts";
@@ -66,6 +71,8 @@ export interface AntiEntropyOptions {
 
 /** The pause between two rounds of anti-entropy. It varies at random by up to a quarter. */
 const ROUND_MS = 2_000;
+/** The time between two exchanges of a partition that clients keep changing. */
+const BUSY_MS = 20_000;
 
 export function antiEntropy(options: AntiEntropyOptions): ActorSpec<AntiEntropyProtocol> {
   return {
@@ -93,6 +100,8 @@ interface Pair {
 class AntiEntropy {
   /** Maps the name of each pair to the start of its last successful comparison. */
   readonly #comparedAt = new Map<string, number>();
+  /** Maps the name of each pair to this node's digest in the last round. Absent if the other owner did not answer. */
+  readonly #lastDigests = new Map<string, Uint8Array>();
   #ring: Ring | null = null;
   /** The pairs of each partition that this node shares with other owners in `#ring`. */
   #shared: readonly (readonly Pair[])[] = [];
@@ -150,6 +159,7 @@ class AntiEntropy {
     this.#ring = ring;
     const names = new Set(this.#shared.flat().map(({ name }) => name));
     for (const name of this.#comparedAt.keys()) if (!names.has(name)) this.#comparedAt.delete(name);
+    this.#lastDigests.clear();
     return this.#shared;
   }
 
@@ -163,9 +173,19 @@ class AntiEntropy {
     else this.#counts.failures++;
     for (const [i, pair] of pairs.entries()) {
       const isEqual = core.isEqual(roots[i]!);
+      const isBusy = this.#hasChanged(pair, isEqual === null ? null : roots[i]![0]);
+      const mayWait = isBusy && startedAt < (this.#comparedAt.get(pair.name) ?? -Infinity) + BUSY_MS;
       if (isEqual === true) this.#comparedAt.set(pair.name, startedAt);
-      else if (isEqual === false) await this.#exchange(epoch, pair);
+      else if (isEqual === false && !mayWait) await this.#exchange(epoch, pair);
     }
+  }
+
+  /** Remembers this node's digest for the next round. Returns whether it has changed since the last round. */
+  #hasChanged({ name }: Pair, digest: Uint8Array | null): boolean {
+    const before = this.#lastDigests.get(name);
+    if (digest === null) this.#lastDigests.delete(name);
+    else this.#lastDigests.set(name, digest);
+    return before !== undefined && digest !== null && !equalBytes(before, digest);
   }
 
   async #exchange(epoch: number, { partition, owner, name }: Pair): Promise<void> {
@@ -179,6 +199,7 @@ class AntiEntropy {
     this.#counts.bytesExchanged += figures.bytes;
     this.#counts[ok ? "exchanges" : "failures"]++;
     if (ok) this.#comparedAt.set(name, startedAt);
+    else this.#lastDigests.delete(name); // try again in the next round
     if (!ok || figures.repaired > 0) {
       this.context.log.debug("an exchange has ended", { partition, owner, ...figures });
     }

@@ -51,6 +51,8 @@ async function begin(ring = PAIRS) {
     isBroken: false,
     repaired: 2,
     isPaid: true,
+    /** Clients have changed every partition this often. */
+    writes: 0,
   };
   const done: string[] = [];
   const digests = ({ partitions }: Question, isOther: boolean): Digests => ({
@@ -58,7 +60,7 @@ async function begin(ring = PAIRS) {
     digests: partitions.map((one) =>
       isOther && world.unknown.includes(one)
         ? null
-        : Uint8Array.of(isOther && world.differing.includes(one) ? 2 : 1)
+        : Uint8Array.of(isOther && world.differing.includes(one) ? 2 : 1, world.writes)
     ),
   });
   const nameOf = (node: NodeId) => "abc"[[A, B, C].indexOf(node)];
@@ -102,8 +104,8 @@ async function begin(ring = PAIRS) {
     status: () => ref.ask("describe", {}, ASK),
     /** Milliseconds since each partition was last known to be complete. Null if that is not known. */
     whole: async () => (await ref.ask("partitions", {}, ASK)).map(({ wholeMs }) => wholeMs),
-    async round() {
-      await clock.advance(ROUND_MS);
+    async round(elapsedMs = ROUND_MS) {
+      await clock.advance(elapsedMs);
       return done.splice(0);
     },
     stop: () => system.stop(),
@@ -196,5 +198,31 @@ Deno.test("anti-entropy: each request covers a limited number of partitions, and
   world.isPaid = false;
   assertEquals(await round(), [`pay ${TREE_ITEMS * DIGEST_BYTES}`]);
   assertEquals(await round(), []);
+  await stop();
+});
+
+Deno.test("anti-entropy: a partition that clients keep changing is exchanged rarely, but at once after a failure", async () => {
+  const { world, round, stop } = await begin();
+  /** Runs rounds while clients write, and counts the exchanges. */
+  const busy = async (rounds: number) => {
+    let exchanges = 0;
+    for (let i = 0; i < 2 * rounds; i++) {
+      world.writes++;
+      exchanges += (await round(ROUND_MS / 2)).filter((what) => what === "begin 0").length;
+    }
+    return exchanges;
+  };
+  world.differing = [0];
+  assertEquals(await busy(7), 1, "the first exchange does not wait");
+  assertEquals(await busy(4), 1, "the next one follows after 20 s");
+  world.silent = [B];
+  await busy(1);
+  world.silent = [];
+  world.isBroken = true;
+  assertEquals(await busy(1) > 0, true, "the other owner was away");
+  world.isBroken = false;
+  assertEquals(await busy(1), 1, "the last exchange has failed");
+  await round();
+  assertEquals((await round()).includes("begin 0"), true, "the writes have ended");
   await stop();
 });

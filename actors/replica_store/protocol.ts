@@ -106,17 +106,17 @@ export interface Mint extends Placement, Traced {
   /** The context that the client sent, not checked yet; null if there is none. */
   readonly context: Uint8Array | null;
   /** See `PutRequest.ttlMs`. */
-  readonly ttlMs?: number;
+  readonly ttlMs?: number | undefined;
   /** See `PutRequest.expiresMs`. */
-  readonly expiresMs?: number;
+  readonly expiresMs?: number | undefined;
   /** If this is the only replica: whether the write also replaces values that the client has not read. */
-  readonly replace?: boolean;
+  readonly replace?: boolean | undefined;
   /** See `PutRequest.contentType`. */
-  readonly contentType?: string;
+  readonly contentType?: string | undefined;
   /** See `PutRequest.ageMs`. */
-  readonly ageMs?: number;
+  readonly ageMs?: number | undefined;
   /** See `PutRequest.adds`. */
-  readonly adds?: boolean;
+  readonly adds?: boolean | undefined;
   /** All retries of the client's write have the same id. */
   readonly requestId: RequestId;
   readonly ticket: number;

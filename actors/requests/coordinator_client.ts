@@ -1,6 +1,5 @@
 /**
- * Sends requests to the coordinator of this node, and returns their outcomes as promises. Any actor can use it.
- * Requests from clients take a faster path without promises.
+ * Sends requests to the coordinator of this node, and returns their outcomes. Any actor can use it.
  */
 
 import type {
@@ -12,11 +11,13 @@ import type {
   PutRequest,
 } from "../coordinator/protocol.ts";
 import type { RequestId } from "../objects/ids.ts";
+import { ID_BYTES } from "../objects/layout.ts";
 import type { ActorContext } from "../runtime/actor.ts";
-import { toHex } from "../runtime/bytes.ts";
+import { putU16, putU32, toHex } from "../runtime/bytes.ts";
 import { crc32c } from "../runtime/crc32c.ts";
 import { LIMITS } from "../runtime/limits.ts";
 import type { Ref } from "../runtime/protocol.ts";
+import type { Done } from "./joined_requests.ts";
 import { Tickets } from "./tickets.ts";
 
 export interface GetTerms extends Pick<GetRequest, "sloppy" | "patient"> {
@@ -34,6 +35,14 @@ export interface PutTerms extends Omit<GetTerms, "r">, Partial<Pick<PutRequest, 
   readonly context?: Uint8Array;
 }
 
+export interface WriteTerms extends Omit<PutTerms, "context"> {
+  readonly context?: Uint8Array | null;
+  readonly requestId?: RequestId;
+}
+
+/** Random bytes at the beginning of each request id. */
+const PREFIX_BYTES = 10;
+
 /** The parts of an actor's context that {@link CoordinatorClient} uses. */
 export type ClientContext = Pick<ActorContext<OriginProtocol>, "self" | "environment" | "tracer" | "ref">;
 
@@ -41,7 +50,8 @@ export type ClientContext = Pick<ActorContext<OriginProtocol>, "self" | "environ
 export class CoordinatorClient {
   readonly #coordinator: Ref<CoordinatorProtocol>;
   readonly #tickets: Tickets;
-  readonly #idPrefix: string;
+  /** The bytes of the last request id: a random prefix, and the number of ids so far. */
+  readonly #id = new Uint8Array(ID_BYTES);
   #ids = 0;
 
   /** @param isPatient whether all requests wait until their deadline for nodes that do not answer */
@@ -49,52 +59,73 @@ export class CoordinatorClient {
     const { random } = context.environment;
     this.#coordinator = context.ref<CoordinatorProtocol>("coordinator");
     this.#tickets = new Tickets(random);
-    this.#idPrefix = toHex(random.bytes(10));
+    this.#id.set(random.bytes(PREFIX_BYTES));
   }
 
   /** Read a key. Never rejects. */
-  get(key: Uint8Array, { r = 0, sloppy, timeoutMs, patient }: GetTerms = {}): Promise<GetOutcome> {
-    return new Promise((resolve) => {
-      const sent = this.#open(timeoutMs, false, resolve);
-      const read = { key, r, ...sent, patient: patient ?? this.isPatient };
-      const result = this.#coordinator.tell("get", sloppy === undefined ? read : { ...read, sloppy });
-      if (result !== "sent") this.#tickets.refuse(sent.ticket, result);
+  get(key: Uint8Array, terms: GetTerms = {}): Promise<GetOutcome> {
+    return new Promise((done) => this.submitGet(key, terms, done));
+  }
+
+  /** Write a key, or delete it if `value` is null. Never rejects. */
+  put(key: Uint8Array, value: Uint8Array | null, terms: WriteTerms): Promise<PutOutcome> {
+    return new Promise((done) => this.submitPut(key, value, terms, done));
+  }
+
+  /** Like `get`, but faster, because it needs no promise. */
+  submitGet(key: Uint8Array, terms: GetTerms, done: Done<GetOutcome>): void {
+    const { r = 0, sloppy, patient = this.isPatient } = terms;
+    const { self: { address: origin }, tracer } = this.context;
+    const deadline = this.deadlineOf(terms);
+    const ticket = this.#open(deadline, false, done);
+    const read = { key, r, sloppy, patient, origin, ticket, deadline, trace: tracer.begin() };
+    const result = this.#coordinator.tell("get", read);
+    if (result !== "sent") this.#tickets.refuse(ticket, result);
+  }
+
+  /** Like `put`, but faster, because it needs no promise. */
+  submitPut(
+    key: Uint8Array,
+    value: Uint8Array | null,
+    terms: WriteTerms,
+    done: Done<PutOutcome>,
+    deadline: number = this.deadlineOf(terms),
+  ): void {
+    const ticket = this.#open(deadline, true, done);
+    // The fields are listed one by one, because `...terms` takes several times as long.
+    const result = this.#coordinator.tell("put", {
+      key,
+      value,
+      crc32c: value === null ? 0 : crc32c(value),
+      context: terms.context ?? null,
+      w: terms.w ?? 0,
+      sloppy: terms.sloppy,
+      patient: terms.patient ?? this.isPatient,
+      replace: terms.replace,
+      ttlMs: terms.ttlMs,
+      expiresMs: terms.expiresMs,
+      contentType: terms.contentType,
+      ageMs: terms.ageMs,
+      adds: terms.adds,
+      requestId: terms.requestId ?? this.requestId(),
+      forwarded: false,
+      origin: this.context.self.address,
+      ticket,
+      deadline,
+      trace: this.context.tracer.begin(),
     });
+    if (result !== "sent") this.#tickets.refuse(ticket, result);
+  }
+
+  /** The deadline of a request that begins now, on the local monotonic clock. */
+  deadlineOf({ timeoutMs = LIMITS.defaultDeadlineMs }: Pick<GetTerms, "timeoutMs">): number {
+    return this.context.environment.clock.now() + Math.min(timeoutMs, LIMITS.deadlineMs);
   }
 
   /** Returns a new request id. Writes with the same id take effect only once. */
   requestId(): RequestId {
-    return this.#idPrefix + (++this.#ids).toString(16).padStart(12, "0");
-  }
-
-  /** Write a key, or delete it if `value` is null. Never rejects. */
-  put(
-    key: Uint8Array,
-    value: Uint8Array | null,
-    terms: Omit<PutTerms, "context"> & {
-      readonly context?: Uint8Array | null;
-      readonly requestId?: RequestId;
-    },
-  ): Promise<PutOutcome> {
-    return new Promise((resolve) => {
-      const { origin, ticket, deadline, trace } = this.#open(terms.timeoutMs, true, resolve);
-      const write = {
-        ...terms,
-        key,
-        value,
-        crc32c: value === null ? 0 : crc32c(value),
-        context: terms.context ?? null,
-        w: terms.w ?? 0,
-        requestId: terms.requestId ?? this.requestId(),
-        patient: terms.patient ?? this.isPatient,
-        forwarded: false,
-        origin,
-        ticket,
-        deadline,
-      };
-      const result = this.#coordinator.tell("put", trace === undefined ? write : { ...write, trace });
-      if (result !== "sent") this.#tickets.refuse(ticket, result);
-    });
+    putU32(this.#id, putU16(this.#id, PREFIX_BYTES, ++this.#ids / 2 ** 32), this.#ids);
+    return toHex(this.#id);
   }
 
   answer({ ticket, outcome }: { readonly ticket: number; readonly outcome: GetOutcome | PutOutcome }): void {
@@ -109,18 +140,9 @@ export class CoordinatorClient {
     this.#tickets.sweep(this.context.environment.clock.now());
   }
 
-  /** Give a new request its number (ticket). Returns the fields that every request to the coordinator has. */
-  #open(
-    timeoutMs: number = LIMITS.defaultDeadlineMs,
-    isWrite: boolean,
-    resolve: (outcome: never) => void,
-  ): Pick<GetRequest, "origin" | "ticket" | "deadline" | "trace"> {
-    const { environment: { clock }, self, tracer } = this.context;
-    const deadline = clock.now() + Math.min(timeoutMs, LIMITS.deadlineMs);
-    const waiter = { answer: (_: unknown, outcome: GetOutcome | PutOutcome) => resolve(outcome as never) };
-    const ticket = this.#tickets.open({ waiter, number: 0, deadline, sizeBytes: 0, isWrite });
-    const trace = tracer.begin();
-    const sent = { origin: self.address, ticket, deadline };
-    return trace === undefined ? sent : { ...sent, trace };
+  /** Give a new request its number (ticket). */
+  #open(deadline: number, isWrite: boolean, done: Done<never>): number {
+    const waiter = { answer: (_: unknown, outcome: GetOutcome | PutOutcome) => done(outcome as never) };
+    return this.#tickets.open({ waiter, number: 0, deadline, sizeBytes: 0, isWrite });
   }
 }

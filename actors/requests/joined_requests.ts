@@ -11,11 +11,22 @@
  * earlier ones anyway.
  */
 
-interface Made<T> {
-  request: () => Promise<T>;
+import { equalBytes } from "../runtime/bytes.ts";
+import { murmur3 } from "../runtime/murmur3.ts";
+import { NumberMap } from "../runtime/number_map.ts";
+
+/** Gets the outcome of a request. */
+export type Done<T> = (outcome: T) => void;
+
+/** A request that is under way or waits. */
+interface Turn<T> {
+  readonly key: Uint8Array;
+  send: (done: Done<T>) => void;
   /** Whether a later request may be sent instead of this one. */
   mayBeJoined: boolean;
-  outcome: Promise<T>;
+  readonly callers: Done<T>[];
+  /** The request that waits for this one. */
+  next: Turn<T> | null;
 }
 
 /**
@@ -26,36 +37,39 @@ interface Made<T> {
  * import { JoinedRequests } from "./joined_requests.ts";
  * import { assertEquals } from "@std/assert";
  *
- * const written: string[] = [];
- * const writes = new JoinedRequests<void>();
- * const write = (value: string, mayBeJoined: boolean) =>
- *   writes.run("key", async () => void written.push(value), mayBeJoined);
- * await Promise.all([write("a", false), write("b", true), write("c", true)]);
- * assertEquals(written, ["a", "c"]);
+ * const writes = new JoinedRequests<string>();
+ * const write = (value: string) =>
+ *   new Promise((answer) => writes.run(Uint8Array.of(1), (done) => queueMicrotask(() => done(value)), true, answer));
+ * assertEquals(await Promise.all([write("a"), write("b"), write("c")]), ["a", "c", "c"]);
  * ```
  */
 export class JoinedRequests<T> {
-  /** Maps each key with unfinished requests to the latest of them. */
-  readonly #last = new Map<string, Made<T>>();
+  /** Maps the hash of a key to its latest request. Keys with the same hash wait for each other, which does no harm. */
+  readonly #last = new NumberMap<Turn<T>>();
 
-  /** Send a request after the earlier ones for its key. If `mayBeJoined`, a later request may be sent instead of it. */
-  run(key: string, request: () => Promise<T>, mayBeJoined: boolean): Promise<T> {
-    const last = this.#last.get(key);
-    if (last?.mayBeJoined) {
-      Object.assign(last, { request, mayBeJoined });
-      return last.outcome;
+  /** Call `send` after the earlier requests for the key. If `mayBeJoined`, a later request may be sent instead. */
+  run(key: Uint8Array, send: (done: Done<T>) => void, mayBeJoined: boolean, done: Done<T>): void {
+    const hash = murmur3(key) | 0;
+    const last = this.#last.get(hash);
+    if (last?.mayBeJoined && equalBytes(last.key, key)) {
+      last.send = send;
+      last.mayBeJoined = mayBeJoined;
+      return void last.callers.push(done);
     }
-    const next: Made<T> = { request, mayBeJoined, outcome: undefined! };
-    const begin = () => {
-      next.mayBeJoined = false;
-      return next.request();
-    };
-    next.outcome = last === undefined ? begin() : last.outcome.then(begin);
-    this.#last.set(key, next);
-    const forget = () => {
-      if (this.#last.get(key) === next) this.#last.delete(key);
-    };
-    next.outcome.then(forget, forget);
-    return next.outcome;
+    const turn: Turn<T> = { key, send, mayBeJoined, callers: [done], next: null };
+    this.#last.set(hash, turn);
+    if (last === undefined) this.#begin(hash, turn);
+    else last.next = turn;
+  }
+
+  #begin(hash: number, turn: Turn<T>): void {
+    turn.mayBeJoined = false;
+    turn.send((outcome) => {
+      const { next, callers } = turn;
+      // A microtask keeps the stack small if many waiting requests fail at once.
+      if (next !== null) queueMicrotask(() => this.#begin(hash, next));
+      else this.#last.delete(hash);
+      for (const done of callers) done(outcome);
+    });
   }
 }

@@ -3,8 +3,9 @@
  * same number.
  */
 
-import type { GetOutcome, PutOutcome } from "../coordinator/protocol.ts";
+import type { FailureCode, GetOutcome, PutOutcome } from "../coordinator/protocol.ts";
 import type { Random } from "../runtime/environment.ts";
+import { NumberMap } from "../runtime/number_map.ts";
 import type { TellResult } from "../runtime/protocol.ts";
 
 /** A request that was passed to the coordinator. */
@@ -24,7 +25,7 @@ export interface Ticket {
 const GRACE_MS = 250;
 
 export class Tickets {
-  readonly #open = new Map<number, Ticket>();
+  readonly #open = new NumberMap<Ticket>();
   #last: number;
 
   /** Request numbers begin at a random value, so that a late answer from before a restart matches no new request. */
@@ -40,10 +41,8 @@ export class Tickets {
 
   /** Pass the outcome of a request to its `waiter`. */
   answer(number: number, outcome: GetOutcome | PutOutcome): void {
-    const ticket = this.#open.get(number);
-    if (!ticket) return;
-    this.#open.delete(number);
-    ticket.waiter.answer(ticket, outcome);
+    const ticket = this.#open.delete(number);
+    ticket?.waiter.answer(ticket, outcome);
   }
 
   /** Fail a request that the coordinator did not accept. The request has certainly changed nothing. */
@@ -56,18 +55,20 @@ export class Tickets {
 
   /** Fail all requests, because the coordinator has crashed and lost them. */
   abandon(): void {
-    for (const [number, { isWrite }] of this.#open) {
-      const message = "the coordinator of this node crashed during the request";
-      this.answer(number, { ok: false, code: "unavailable", message, definite: !isWrite });
-    }
+    this.#failUntil(Infinity, "unavailable", "the coordinator of this node crashed during the request");
   }
 
   /** Fail all requests whose deadline has passed. */
   sweep(now: number): void {
-    for (const [number, { deadline, isWrite }] of this.#open) {
-      if (deadline + GRACE_MS > now) continue;
-      const message = "no answer before the deadline";
-      this.answer(number, { ok: false, code: "timeout", message, definite: !isWrite });
+    this.#failUntil(now - GRACE_MS, "timeout", "no answer before the deadline");
+  }
+
+  /** Fail the requests whose deadline is `latest` or earlier. */
+  #failUntil(latest: number, code: FailureCode, message: string): void {
+    for (const number of this.#open.keys()) {
+      const ticket = this.#open.get(number);
+      if (ticket === undefined || ticket.deadline > latest) continue;
+      this.answer(number, { ok: false, code, message, definite: !ticket.isWrite });
     }
   }
 }

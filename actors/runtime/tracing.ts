@@ -46,9 +46,9 @@ export interface Span {
 /** The fields that a message has if its request is traced. */
 export interface Traced {
   /** The trace context: the id of the trace, and the id of the span that sent the message. */
-  readonly trace?: Uint8Array;
+  readonly trace?: Uint8Array | undefined;
   /** The span in which the receiving actor handles the message. This field is not sent to other nodes. */
-  readonly span?: OpenSpan;
+  readonly span?: OpenSpan | undefined;
 }
 
 /** How many spans this node sent to a trace collector, and how many it dropped. */

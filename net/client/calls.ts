@@ -19,6 +19,7 @@ import { partitionOf } from "../../actors/ring_manager/ring.ts";
 import type { Clock, Timer } from "../../actors/runtime/environment.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import { Mailbox } from "../../actors/runtime/mailbox.ts";
+import { NumberMap } from "../../actors/runtime/number_map.ts";
 import type { ClientCore, ClientSettings } from "./client_core.ts";
 import { type ClientFailure, definitely } from "./errors.ts";
 import { Hedges } from "./hedges.ts";
@@ -50,7 +51,7 @@ export class Calls {
   readonly #clock: Clock;
   readonly #links: Links;
   readonly #hedges = new Hedges();
-  readonly #pending = new Map<number, Pending>();
+  readonly #pending = new NumberMap<Pending>();
   /** Calls that wait because the connected nodes accept no more calls for now. */
   readonly #waiting = new Mailbox<Pending>(Infinity);
   /** Calls that wait until the client is connected to a node that can serve them. */
@@ -106,7 +107,7 @@ export class Calls {
   close(): void {
     this.#beat?.cancel();
     this.#links.close();
-    for (const pending of [...this.#pending.values()]) {
+    for (const pending of this.#pending.values()) {
       this.#end(pending, definitely("closed", "the client was closed"));
     }
   }
@@ -193,7 +194,7 @@ export class Calls {
       this.#waiting.length > 0 && !link.isFull && !link.isRetired && this.fitnessOf(link) < FITNESS.silent
     ) {
       const pending = this.#waiting.take()!;
-      if (!this.#pending.has(pending.number)) continue;
+      if (!this.#pending.get(pending.number)) continue;
       if (pending.wasSentTo(link)) this.#stranded.add(pending);
       else this.#send(link, pending);
     }
@@ -209,7 +210,7 @@ export class Calls {
     for (const link of this.#links.open) this.#fill(link);
     const stranded = [...this.#stranded];
     this.#stranded.clear();
-    for (const pending of stranded) if (this.#pending.has(pending.number)) this.#place(pending);
+    for (const pending of stranded) if (this.#pending.get(pending.number)) this.#place(pending);
   }
 
   /**
@@ -220,7 +221,7 @@ export class Calls {
     for (const pending of [...this.#stranded]) {
       if (pending.call.key !== null) continue;
       this.#stranded.delete(pending);
-      if (this.#pending.has(pending.number)) this.#fail(pending, definitely("connect", reason));
+      if (this.#pending.get(pending.number)) this.#fail(pending, definitely("connect", reason));
     }
   }
 

@@ -24,7 +24,7 @@ import { ADMIN, ADMIN_REPLY, type AdminReply } from "../wire/messages/control.ts
 import { PING, PONG } from "../wire/messages/handshake.ts";
 import { definitely } from "../client/errors.ts";
 import { askOperator } from "../operator_requests.ts";
-import { askLead, refusalOf, sealedItems } from "../requests.ts";
+import { askLead, BAD_CONTEXT, refusalOf, sealedItems } from "../requests.ts";
 import { validateValue } from "../client/validate.ts";
 import { readMessage } from "../wire/messages/message.ts";
 import { GET, PUT, type PutBody } from "../wire/messages/requests.ts";
@@ -120,12 +120,8 @@ export class ClientSession {
     const refusal = this.#refusalOf(key, "read");
     if (refusal) return this.#reply(number, false, refusal);
     const ticket = this.#open(number, deadline, key.length, false);
-    const request = { origin: this.owner.address, ticket, key, r, deadline };
-    const isPlain = sloppy === undefined && trace === undefined;
-    const result = this.#coordinator.tell(
-      "get",
-      isPlain ? request : { ...request, ...(sloppy !== undefined && { sloppy }), ...(trace && { trace }) },
-    );
+    const request = { key, r, sloppy, patient: false, origin: this.owner.address, ticket, deadline, trace };
+    const result = this.#coordinator.tell("get", request);
     if (result !== "sent") this.owner.tickets.refuse(ticket, result);
   }
 
@@ -138,9 +134,7 @@ export class ClientSession {
     this.#puts.set(number, remainingMs);
     const opened = context && this.owner.seal.open(context);
     const refusal = this.#refusalOf(key, "write") ?? checkValue(value, body.crc32c) ??
-      (context && !opened
-        ? definitely("bad-context", "the context is damaged, or does not come from this cluster")
-        : null);
+      (context && !opened ? BAD_CONTEXT : null);
     if (refusal) return this.#reply(number, true, refusal);
     if (body.adds) return this.#onIncrement(number, deadline, body);
     const sizeBytes = key.length + (value?.length ?? 0) + (context?.length ?? 0);

@@ -20,7 +20,7 @@ import { LIMITS } from "../../actors/runtime/limits.ts";
 import { ARGUMENT_OVERHEAD_BYTES, latin1 } from "./command_reader.ts";
 import { ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
-import { read, resultOf, written } from "./store.ts";
+import { read, replace, resultOf, written } from "./store.ts";
 
 /** Maps each type of collection to the type of its items. Native clients write the type `items` with `client.items`. */
 const COLLECTION_TYPES = {
@@ -81,8 +81,7 @@ export class Collection {
 
   /** Write an item of the collection without a condition, and set when it expires. */
   async write(name: Uint8Array, value: Uint8Array, expiry: Expiry): Promise<void> {
-    const { server, user } = this.client;
-    await written(this.client, server.requests.replace(user, this.#storedOf(name), value, expiry));
+    await replace(this.client, this.#storedOf(name), value, expiry);
   }
 
   /** Add `amount` to the number in an item. Returns the sum. With `isWhole`, both numbers must be 64-bit integers. */

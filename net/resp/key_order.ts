@@ -1,4 +1,5 @@
 import { murmur3 } from "../../actors/runtime/murmur3.ts";
+import { NumberMap } from "../../actors/runtime/number_map.ts";
 
 /**
  * Runs tasks with the same key one after the other, and tasks with different keys side by side. Keys are compared by
@@ -6,7 +7,7 @@ import { murmur3 } from "../../actors/runtime/murmur3.ts";
  */
 export class KeyOrder {
   /** Maps the hash of each key that is in use to the last task that uses the key. */
-  readonly #inUse = new Map<number, Promise<unknown>>();
+  readonly #inUse = new NumberMap<Promise<unknown>>();
   /** The last task that uses all keys. */
   #whole: Promise<unknown> | null = null;
 
@@ -26,7 +27,7 @@ export class KeyOrder {
     return done;
   }
 
-  #earlier(hashes: Iterable<number>): Promise<unknown>[] {
+  #earlier(hashes: readonly number[]): Promise<unknown>[] {
     const earlier: Promise<unknown>[] = this.#whole === null ? [] : [this.#whole];
     if (this.#inUse.size === 0) return earlier;
     for (const hash of hashes) {

@@ -46,18 +46,48 @@ export async function written<T extends { readonly ok: true }>(
 }
 
 /** Read the value of a key; null if it does not exist. */
-export async function read({ server, user }: Session, key: Uint8Array): Promise<SiblingValue | null> {
-  return youngest(resultOf(await server.requests.get(user, storedKeyOf(key))));
+export function read(client: Session, key: Uint8Array): Promise<SiblingValue | null> {
+  return readAs(client, key, (found) => found);
+}
+
+/** Like {@link read}, but returns what `shown` makes of the value. This saves a promise, and so makes GET faster. */
+export function readAs<T>(
+  client: Session,
+  key: Uint8Array,
+  shown: (found: SiblingValue | null) => T,
+): Promise<T> {
+  return new Promise((resolve, reject) => {
+    client.server.requests.submitGet(client.user, storedKeyOf(key), undefined, (outcome) => {
+      if (outcome.ok) resolve(shown(youngest(outcome)));
+      else reject(new RequestFailed(outcome));
+    });
+  });
 }
 
 /** Write the value of a key. It replaces every write that was acknowledged before. */
-export async function write(
+export function write(
   client: Session,
   key: Uint8Array,
   value: Uint8Array,
   expiry: Expiry = {},
-): Promise<void> {
-  await written(client, client.server.requests.replace(client.user, storedKeyOf(key), value, expiry));
+): Promise<"OK"> {
+  return replace(client, storedKeyOf(key), value, expiry);
+}
+
+/** Like {@link write}, for a stored key, such as the key of an item. */
+export function replace(
+  client: Session,
+  stored: Uint8Array,
+  value: Uint8Array,
+  expiry: Expiry,
+): Promise<"OK"> {
+  return new Promise((resolve, reject) => {
+    client.server.requests.replace(client.user, stored, value, expiry, (outcome) => {
+      if (!outcome.ok) return reject(new RequestFailed(outcome));
+      client.writes++;
+      resolve("OK");
+    });
+  });
 }
 
 /** Delete the value of a key. Returns whether it existed. */

@@ -19,7 +19,7 @@ import { expiryIn, isTimeOption } from "./expiry_commands.ts";
 import { gather } from "./gather.ts";
 import { type Reply, ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
-import { change, read, write } from "./store.ts";
+import { change, read, readAs, write } from "./store.ts";
 
 interface SetOptions {
   readonly when: "always" | "absent" | "present";
@@ -48,29 +48,19 @@ function setOptionsIn(client: Session, options: Arguments): SetOptions {
   return { when, wantsOld, keepsExpiry, expiry: expiry ?? {} };
 }
 
-async function put(client: Session, key: Uint8Array, value: Uint8Array, expiry: Expiry = {}): Promise<Reply> {
-  await write(client, key, value, expiry);
-  return "OK";
-}
-
-async function set(client: Session, parameters: Arguments): Promise<Reply> {
+function set(client: Session, parameters: Arguments): Promise<Reply> {
   const key = parameters[0]!;
   const value = parameters[1]!;
   const { when, wantsOld, keepsExpiry, expiry } = parameters.length === 2
     ? PLAIN
     : setOptionsIn(client, parameters.slice(2));
-  if (when === "always" && !wantsOld && !keepsExpiry) {
-    await write(client, key, value, expiry);
-    return "OK";
-  }
-  const { isWritten, answer } = await change(client, key, {
-    kind: "set",
-    value,
-    when,
-    keepsExpiry,
-    ...expiry,
-  });
-  return wantsOld ? answer : isWritten ? "OK" : null;
+  if (when === "always" && !wantsOld && !keepsExpiry) return write(client, key, value, expiry);
+  return change(client, key, { kind: "set", value, when, keepsExpiry, ...expiry })
+    .then(({ isWritten, answer }) => wantsOld ? answer : isWritten ? "OK" : null);
+}
+
+function get(client: Session, key: Uint8Array): Promise<Uint8Array | null> {
+  return readAs(client, key, (found) => found?.value ?? null);
 }
 
 /** Returns the part of a value that GETRANGE asks for. Negative positions count from the end. */
@@ -88,7 +78,7 @@ async function getRange(client: Session, [key, first, last]: Arguments): Promise
 }
 
 function getAll(client: Session, keys: Arguments): Promise<Reply> {
-  return gather(keys, async (key) => (await read(client, key))?.value ?? null);
+  return gather(keys, (key) => get(client, key));
 }
 
 async function pairs(client: Session, items: Arguments): Promise<Reply> {
@@ -96,13 +86,13 @@ async function pairs(client: Session, items: Arguments): Promise<Reply> {
   const places = Array.from({ length: items.length / 2 }, (_, index) => 2 * index);
   // If a key is given twice, the last value counts.
   const last = new Map(places.map((at) => [items[at]!.toHex(), at]));
-  await gather([...last.values()], (at) => put(client, items[at]!, items[at + 1]!));
+  await gather([...last.values()], (at) => write(client, items[at]!, items[at + 1]!));
   return "OK";
 }
 
 async function getEx(client: Session, [key, ...options]: Arguments): Promise<Reply> {
   const [name, time] = [word(options[0]), options[1]];
-  if (options.length === 0) return (await read(client, key!))?.value ?? null;
+  if (options.length === 0) return get(client, key!);
   if (options.length === 1 && name === "persist") {
     return (await change(client, key!, { kind: "expire", only: ["some"] })).answer;
   }
@@ -127,9 +117,7 @@ function adding(arity: number, summary: string, amountIn: (given?: Uint8Array) =
 }
 
 export const STRINGS: Commands = {
-  get: reads(2, "Returns the value of a key.", async (client, parameters) => {
-    return (await read(client, parameters[0]!))?.value ?? null;
-  }),
+  get: reads(2, "Returns the value of a key.", (client, parameters) => get(client, parameters[0]!)),
   mget: reads(
     -2,
     "Returns the values of several keys. It is several GETs, not a snapshot.",
@@ -143,10 +131,10 @@ export const STRINGS: Commands = {
   substr: reads(4, "The same as GETRANGE.", getRange),
   set: writes(-3, "Sets the value of a key. It replaces every write that was acknowledged before.", set),
   setex: writes(4, "Sets a value that expires after some seconds.", (client, [key, time, value]) => {
-    return put(client, key!, value!, { expiresMs: expiryIn(client, "setex", "ex", time) });
+    return write(client, key!, value!, { expiresMs: expiryIn(client, "setex", "ex", time) });
   }),
   psetex: writes(4, "Sets a value that expires after some milliseconds.", (client, [key, time, value]) => {
-    return put(client, key!, value!, { expiresMs: expiryIn(client, "psetex", "px", time) });
+    return write(client, key!, value!, { expiresMs: expiryIn(client, "psetex", "px", time) });
   }),
   mset: writes(
     -3,

@@ -151,27 +151,25 @@ export class Arena {
   }
 
   hasKey(entry: number, key: Uint8Array): boolean {
-    const length = key.length;
-    if (this.keyBytes(entry) !== length) return false;
-    const bytes = this.bytes(entry);
-    const offset = this.keyAt(entry);
-    for (let i = 0; i < length; i++) if (bytes[offset + i] !== key[i]) return false;
-    return true;
+    return this.compareWith(entry, key) === 0;
   }
 
+  /** Compare the keys of two entries, like `compareBytes`. */
   compare(a: number, b: number): number {
-    const aBytes = this.bytes(a);
-    const bBytes = this.bytes(b);
-    const aOffset = this.keyAt(a);
-    const bOffset = this.keyAt(b);
-    const aLength = this.keyBytes(a);
-    const bLength = this.keyBytes(b);
-    const shorter = aLength < bLength ? aLength : bLength;
+    return this.compareWith(a, this.bytes(b), this.keyAt(b), this.keyBytes(b));
+  }
+
+  /** Compare the key of an entry with the `sizeBytes` bytes that begin at `other[at]`. */
+  compareWith(entry: number, other: Uint8Array, at = 0, sizeBytes: number = other.length): number {
+    const bytes = this.bytes(entry);
+    const keyAt = this.keyAt(entry);
+    const keyBytes = this.keyBytes(entry);
+    const shorter = keyBytes < sizeBytes ? keyBytes : sizeBytes;
     for (let i = 0; i < shorter; i++) {
-      const difference = aBytes[aOffset + i]! - bBytes[bOffset + i]!;
+      const difference = bytes[keyAt + i]! - other[at + i]!;
       if (difference !== 0) return difference;
     }
-    return aLength - bLength;
+    return keyBytes - sizeBytes;
   }
 
   #sizeInSlab(entry: number): number {

@@ -7,7 +7,6 @@
  * @module
  */
 
-import { compareBytes } from "../../actors/runtime/bytes.ts";
 import type { Arena } from "./arena.ts";
 import type { KeyTable } from "./key_table.ts";
 import { sorting } from "./sort_entries.ts";
@@ -80,7 +79,7 @@ export class KeyOrder {
     let high = this.#count;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      if (compareBytes(this.#arena.key(sorted[middle]!), key) < 0) low = middle + 1;
+      if (this.#arena.compareWith(sorted[middle]!, key) < 0) low = middle + 1;
       else high = middle;
     }
     return low;
