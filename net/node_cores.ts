@@ -32,7 +32,11 @@ export const NODE_CORES = {
   listener: LISTENER_CORE,
 };
 
-/** The decision functions to replace. `version`: the protocol version to speak, to imitate an older release. */
+/**
+ * The decision functions to replace. `version`: the protocol version to speak, to imitate an older release.
+ *
+ * @internal
+ */
 export type NodeCores =
   & { readonly [Part in keyof typeof NODE_CORES]?: Partial<(typeof NODE_CORES)[Part]> }
   & { readonly version?: Version };

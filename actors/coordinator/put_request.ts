@@ -224,6 +224,7 @@ export class PutUnderWay {
   /** Sends the merged object to all replicas. `isStored`: this node's store has the object already. */
   #replicate({ object, stamp }: Pick<Version, "object" | "stamp">, seen: Seen, isStored: boolean): void {
     const { ticket, terms, request: { key, span, adds } } = this;
+    span?.set({ siblings: decodeObject(object).siblings.length });
     const version = { key, object, stamp, ticket };
     const standsInFor = isStored ? this.#standsInFor : null;
     const work = new Replication(this.nodes, version, terms, { isStored, standsInFor, span });

@@ -55,7 +55,7 @@ const NO_REPAIRS: readonly Repair[] = [];
  * @example
  * ```ts
  * import { ReadQuorum } from "./read_quorum.ts";
- * import { assert, assertEquals } from "../runtime/testing/assert.ts";
+ * import { assert, assertEquals } from "@std/assert";
  *
  * const quorum = new ReadQuorum({ needed: 2, replicas: ["a", "b", "c"] });
  * quorum.add("a", { ok: true, object: null });

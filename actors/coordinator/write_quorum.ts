@@ -45,7 +45,7 @@ const NO_STAND_INS: ReadonlyMap<NodeId, NodeId> = new Map();
  * @example
  * ```ts
  * import { WriteQuorum } from "./write_quorum.ts";
- * import { assert, assertEquals } from "../runtime/testing/assert.ts";
+ * import { assert, assertEquals } from "@std/assert";
  *
  * const quorum = new WriteQuorum({ needed: 2, replicas: ["a", "b", "c"] });
  * quorum.add("a", { ok: true });
@@ -59,7 +59,7 @@ const NO_STAND_INS: ReadonlyMap<NodeId, NodeId> = new Map();
  * @example A partition that passes from a, b and c to b, c and d
  * ```ts
  * import { WriteQuorum } from "./write_quorum.ts";
- * import { assert, assertEquals } from "../runtime/testing/assert.ts";
+ * import { assert, assertEquals } from "@std/assert";
  *
  * const others = { needed: 2, replicas: ["b", "c", "d"] };
  * const quorum = new WriteQuorum({ needed: 2, replicas: ["a", "b", "c"], others });

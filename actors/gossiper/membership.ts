@@ -33,7 +33,7 @@ import type { NodeId } from "../objects/ids.ts";
 import type { RingDigest } from "../ring_manager/ring_codec.ts";
 import type { Random } from "../runtime/environment.ts";
 import { type DetectorOptions, FailureDetector } from "./failure_detector.ts";
-import { type Peer, pickPeers } from "./peers.ts";
+import { type Peer, pickPeers } from "./pick_peers.ts";
 import { compareRumours, type Gossip, type Liveness, MOST_RUMOURS, type Rumour } from "./rumour.ts";
 
 export type LivenessChange = Pick<Rumour, "node" | "liveness">;

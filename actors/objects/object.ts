@@ -150,7 +150,7 @@ const NOTHING: StoredObject = { clock: EMPTY_CLOCK, siblings: [], replaced: NONE
  * ```ts
  * import { mint } from "./object.ts";
  * import { crc32c } from "../runtime/crc32c.ts";
- * import { assert } from "../runtime/testing/assert.ts";
+ * import { assert } from "@std/assert";
  *
  * const write = (n: number) => {
  *   const value = Uint8Array.of(n);

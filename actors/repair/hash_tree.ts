@@ -220,6 +220,8 @@ export class HashTree {
   #indexOf(key: Uint8Array): number {
     let low = 0;
     let high = this.#leaves.length - 1;
+    // Try the last leaf first, because new keys often ascend: they contain times or serial numbers.
+    if (high > 0 && !isWithin(key, this.#leaves[high - 1]!.upTo)) return high;
     while (low < high) {
       const middle = (low + high) >>> 1;
       if (isWithin(key, this.#leaves[middle]!.upTo)) high = middle;

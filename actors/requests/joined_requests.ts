@@ -44,20 +44,21 @@ interface Turn<T> {
  * ```
  */
 export class JoinedRequests<T> {
-  /** Maps the hash of a key to its latest request. Keys with the same hash wait for each other, which does no harm. */
-  readonly #last = new NumberMap<Turn<T>>();
+  /** Maps a hash to the latest request of each key that has this hash. Nearly always, there is only one such key. */
+  readonly #latest = new NumberMap<Turn<T>[]>();
 
   /** Call `send` after the earlier requests for the key. If `mayBeJoined`, a later request may be sent instead. */
   run(key: Uint8Array, send: (done: Done<T>) => void, mayBeJoined: boolean, done: Done<T>): void {
     const hash = murmur3(key) | 0;
-    const last = this.#last.get(hash);
-    if (last?.mayBeJoined && equalBytes(last.key, key)) {
+    const turns = this.#latest.get(hash);
+    const last = turns?.find((turn) => equalBytes(turn.key, key));
+    if (last?.mayBeJoined) {
       last.send = send;
       last.mayBeJoined = mayBeJoined;
       return void last.callers.push(done);
     }
     const turn: Turn<T> = { key, send, mayBeJoined, callers: [done], next: null };
-    this.#last.set(hash, turn);
+    this.#latest.set(hash, turns === undefined ? [turn] : [...turns.filter((one) => one !== last), turn]);
     if (last === undefined) this.#begin(hash, turn);
     else last.next = turn;
   }
@@ -68,8 +69,13 @@ export class JoinedRequests<T> {
       const { next, callers } = turn;
       // A microtask keeps the stack small if many waiting requests fail at once.
       if (next !== null) queueMicrotask(() => this.#begin(hash, next));
-      else this.#last.delete(hash);
+      else this.#forget(hash, turn);
       for (const done of callers) done(outcome);
     });
+  }
+
+  #forget(hash: number, turn: Turn<T>): void {
+    const turns = this.#latest.delete(hash)!;
+    if (turns.length > 1) this.#latest.set(hash, turns.filter((one) => one !== turn));
   }
 }

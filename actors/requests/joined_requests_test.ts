@@ -9,7 +9,7 @@ Deno.test("requests for one key run one after the other, and waiting ones are jo
   const begun: string[] = [];
   const ends: (() => void)[] = [];
   const write = (key: string, value: string, mayBeLeftOut = true) =>
-    new Promise((answer) => {
+    new Promise<string>((answer) => {
       const send = (done: Done<string>) => {
         begun.push(value);
         ends.push(() => done(`${value} is written`));
@@ -28,23 +28,29 @@ Deno.test("requests for one key run one after the other, and waiting ones are jo
   }
   assertEquals(begun, ["1", "2", "4", "6"]);
   assertEquals(
-    await Promise.all([first, other, ...waiting]),
+    await Promise.all([first, other].concat(waiting)),
     ["1", "2", "4", "4", "6", "6"].map((value) => `${value} is written`),
   );
 });
 
-Deno.test("requests for different keys are never joined, even if the keys have the same hash", async () => {
-  const seen = new Map<number, string>();
-  let key = "";
-  for (let n = 0; !seen.has(murmur3(encodeUtf8(key = `key ${n}`))); n++) {
-    seen.set(murmur3(encodeUtf8(key)), key);
-  }
-  const other = seen.get(murmur3(encodeUtf8(key)))!;
+Deno.test("requests for two keys with the same hash neither wait for each other nor share an answer", async () => {
+  const [one, other] = ["user:21620", "user:32611"] as const;
+  assertEquals(murmur3(encodeUtf8(one)), murmur3(encodeUtf8(other)));
   const reads = new JoinedRequests<string>();
+  const sent: string[] = [];
   const read = (key: string) =>
-    new Promise((answer) =>
-      reads.run(encodeUtf8(key), (done) => queueMicrotask(() => done(key)), true, answer)
-    );
-  const keys = [key, key, other, key];
-  assertEquals(await Promise.all(keys.map(read)), keys);
+    new Promise<string>((answer) => {
+      const send = (done: Done<string>) => {
+        sent.push(key);
+        queueMicrotask(() => done(key));
+      };
+      reads.run(encodeUtf8(key), send, true, answer);
+    });
+  for (const _ of ["first", "after all have ended"]) {
+    const keys: string[] = [one, other, one, other, one, other];
+    const answers = keys.map(read);
+    assertEquals(sent.splice(0), [one, other]);
+    assertEquals(await Promise.all(answers), keys);
+    assertEquals(sent.splice(0), [one, other]);
+  }
 });

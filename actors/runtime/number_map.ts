@@ -64,7 +64,7 @@ export class NumberMap<V> {
     return this.#entries().map(({ key }) => key).sort((a, b) => a - b);
   }
 
-  /** The values in the order of their keys. The caller may change the map meanwhile: deleted values are left out. */
+  /** The values in the order of their keys. Values that are deleted or added during the loop are left out. */
   *values(): Generator<V, void, void> {
     for (const key of this.keys()) {
       const entry = this.#find(key);

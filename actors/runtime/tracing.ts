@@ -70,11 +70,10 @@ const TRACES_PER_SECOND = 100;
  * @example
  * ```ts
  * import { parseTraceparent, type Traced, Tracer } from "./tracing.ts";
- * import { fake } from "./testing/fake.ts";
+ * import { RealClock } from "./real/clock.ts";
  * import { assertEquals } from "@std/assert";
  *
- * const { clock } = fake().environment;
- * const tracer = new Tracer({ node: "127.0.0.1:3001", process: "1", clock });
+ * const tracer = new Tracer({ node: "127.0.0.1:3001", process: "1", clock: new RealClock() });
  * const received: Traced = { trace: parseTraceparent(`00-${"1".repeat(32)}-${"2".repeat(16)}-01`)! };
  * const request = tracer.follow("read", received);
  * const question: Traced = { trace: request.span!.trace };

@@ -1,7 +1,5 @@
 /**
- * Runs clusters within tests, on the real clock or in a simulation. In a simulation, it can also cause faults. This
- * module also exports the decision functions of a node (`NODE_CORES`). A test can replace one of them to plant a bug,
- * and then check that a simulation finds the bug.
+ * Runs clusters within tests, on the real clock or in a simulation. In a simulation, it can also cause faults.
  *
  * @example Test your application while messages are lost, links are cut, and processes end or are suspended
  * ```ts
@@ -48,7 +46,6 @@ export {
   type KindFacts,
 } from "../../actors/simulated/faults.ts";
 export { type LogLine, Simulation, type SimulationOptions } from "../../actors/simulated/simulation.ts";
-export { CLIENT_CORE, type ClientCore } from "../client/client_core.ts";
 export { Cluster, type ClusterOptions } from "../cluster/cluster.ts";
 export type { SimulatedClock } from "../../actors/simulated/clock.ts";
 export type { DiskFaults, DiskOperation, DiskSnapshot, SimulatedDisk } from "../../actors/simulated/disk.ts";
@@ -57,5 +54,4 @@ export type { LinkFaults, SeenMessage, Travelling } from "../../actors/simulated
 export type { Trouble } from "../cluster/nemesis.ts";
 export type { SimulatedNetwork, SocketFaults } from "../../actors/simulated/network.ts";
 export type { SimulatedRandom } from "../../actors/simulated/random.ts";
-export { NODE_CORES, type NodeCores } from "../node_cores.ts";
 export type { Version as ProtocolVersion } from "../wire/messages/handshake.ts";

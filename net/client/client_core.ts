@@ -15,7 +15,11 @@ export const CLIENT_CORE = {
   version: PROTOCOL_VERSION,
 };
 
-/** The type of {@link CLIENT_CORE}. */
+/**
+ * The decision functions of a client.
+ *
+ * @internal
+ */
 export type ClientCore = typeof CLIENT_CORE;
 
 /** The parts of an environment that a client uses. */

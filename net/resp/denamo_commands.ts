@@ -38,7 +38,8 @@ async function put(
   value: Uint8Array | null,
   words: Arguments,
 ): Promise<Reply> {
-  const options = optionsIn(words, ["context", "w"]);
+  const options = optionsIn(words, ["context", "r", "w"]);
+  countIn(options, "r"); // only checked: this write reads nothing
   const given = options.get("context");
   const context = given === undefined ? undefined : fromHex(latin1(given));
   if (context === null) throw new ReplyError("ERR the context is damaged; send it as DENAMO.GET returned it");
@@ -51,7 +52,7 @@ export const DENAMO: Commands = {
   "denamo.get": reads(-2, "Returns all values of a key, and their context. Option: R replicas.", get),
   "denamo.put": writes(
     -3,
-    "Writes a value that replaces the values of a context. Returns the new context. Options: CONTEXT c, W replicas.",
+    "Writes a value that replaces the values of a context. Returns the new context. Options: CONTEXT c, W replicas, R (ignored).",
     (client, [key, value, ...options]) => put(client, key!, value!, options),
   ),
   "denamo.del": writes(

@@ -39,10 +39,12 @@ function served(commands: readonly string[], more: object = {}) {
       const values = [{ value: key, crc32c: 0, writtenMs: 0 }];
       reads.set(decodeUtf8(key), () => resolve({ ok: true, context: new Uint8Array(), values }));
     });
+  const submitGet = (user: null, key: Uint8Array, _: undefined, done: (outcome: GetOutcome) => void) =>
+    get(user, key).then(done);
   const server = {
     environment: fake().environment,
     options: { hasUsers: false },
-    requests: { get, ...more },
+    requests: { get, submitGet, ...more },
   };
   const replies = new Session(1, connection, server as unknown as Server).run().then(() => received);
   const answer = (key: string) => {

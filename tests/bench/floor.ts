@@ -72,6 +72,6 @@ export function compare(
 }
 
 /** The middle value. If there are two in the middle, the greater one. */
-function median(values: readonly number[]): number {
+export function median(values: readonly number[]): number {
   return [...values].sort((a, b) => a - b)[values.length >> 1]!;
 }

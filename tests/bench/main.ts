@@ -1,20 +1,22 @@
 /**
  * `deno task bench`: measures the requests per second and the latency of a cluster of three processes on this
- * machine, and the time of each layer.
+ * machine, and the time of each layer. `tests/README.md` lists the other measurements.
  */
 
 import { Client, Node } from "../../mod.ts";
 import { realEnvironment } from "../../actors/runtime/real/mod.ts";
 import type { Context } from "../../cli/command.ts";
-import { defaulted, optional, parseFlags, toggled, type Values } from "../../cli/flags.ts";
+import { defaulted, type Flags, optional, parseFlags, toggled, type Values } from "../../cli/flags.ts";
 import * as kind from "../../cli/kinds.ts";
 import { eachLine, freePorts, LocalNode, settled } from "../../cli/local_node.ts";
 import { paint, table } from "../../cli/paint.ts";
 import { RealTerminal } from "../../cli/terminal.ts";
+import { duringJoin, steady } from "./endurance.ts";
 import { type Layer, timeLayers } from "./layers.ts";
 import { compare, type Compared, type FloorScenario, runFloor } from "./floor.ts";
 import type { LoadPlan, Measured, Scenario, Target } from "./load.ts";
 import { hottest } from "./profile.ts";
+import { besideEtcd, besideRedis } from "./rivals.ts";
 import { benchStorage } from "./storage/main.ts";
 import { benchTrees } from "./trees.ts";
 
@@ -38,6 +40,23 @@ const FLAGS = {
   json: toggled("Print JSON"),
 };
 
+const OTHER_FLAGS = {
+  rounds: defaulted(kind.integer(1, 100), 3, "redis, etcd: how often each store is measured"),
+  seconds: optional(
+    kind.integer(1, 1e6),
+    "steady: how long it runs (600); join: how long each part runs (30)",
+  ),
+  rate: defaulted(kind.integer(1, 1e6), 3_000, "steady: writes per second"),
+};
+
+/** The measurements that have a name, as in `deno task bench redis`. */
+const OTHERS: Readonly<Record<string, (flags: Values<typeof OTHER_FLAGS>) => Promise<void>>> = {
+  redis: ({ rounds }) => besideRedis(rounds),
+  etcd: ({ rounds }) => besideEtcd(rounds),
+  steady: ({ seconds = 600, rate }) => steady(seconds, rate),
+  join: ({ seconds = 30 }) => duringJoin(seconds),
+};
+
 /** The keys of each round begin this much higher. No round writes as many keys. */
 const KEYS_PER_ROUND = 5_000_000;
 
@@ -56,17 +75,27 @@ if (import.meta.main) {
   const [what, ...args] = Deno.args;
   if (what === "storage") Deno.exit(await benchStorage(args, terminal));
   if (what === "trees") Deno.exit(await benchTrees(args, terminal));
-  Deno.exit(await main());
+  Deno.exit(await (what !== undefined && Object.hasOwn(OTHERS, what) ? other(what, args) : main()));
+}
+
+async function other(name: string, args: string[]): Promise<number> {
+  const flags = flagsIn(args, OTHER_FLAGS);
+  if (flags !== null) await OTHERS[name]!(flags);
+  return flags === null ? 2 : 0;
+}
+
+/** Parses the flags. If they are wrong, prints the problem and all flags, and returns null. */
+function flagsIn<F extends Flags>(args: string[], known: F): Values<F> | null {
+  const parsed = parseFlags(args, known);
+  if (parsed.ok) return parsed.values;
+  terminal.err(`bench: ${parsed.problem}\n`);
+  for (const [name, { help }] of Object.entries(known)) terminal.err(`  --${name}: ${help}\n`);
+  return null;
 }
 
 async function main(): Promise<number> {
-  const parsed = parseFlags(Deno.args, FLAGS);
-  if (!parsed.ok) {
-    terminal.err(`bench: ${parsed.problem}\n`);
-    for (const [name, { help }] of Object.entries(FLAGS)) terminal.err(`  --${name}: ${help}\n`);
-    return 2;
-  }
-  const flags = parsed.values;
+  const flags = flagsIn(Deno.args, FLAGS);
+  if (flags === null) return 2;
   const directory = Deno.makeTempDirSync({ prefix: "denamo-bench-" });
   try {
     const layers = flags.only === "cluster" ? [] : await timeLayers(

@@ -48,7 +48,7 @@ async function open(url: string, options: Parameters<Browser["newContext"]>[0] =
     }
   });
   page.on("dialog", (dialog) => errors.push(`a dialog: ${dialog.message()}`));
-  await load(page, url);
+  await load(page, url, errors);
   return { page, errors, [Symbol.asyncDispose]: () => context.close() };
 }
 
@@ -56,18 +56,21 @@ async function open(url: string, options: Parameters<Browser["newContext"]>[0] =
  * Load the dashboard, and wait until it has drawn the ring. Another test may create a network interface meanwhile. Then
  * Chromium aborts all requests, and the page has to be loaded again.
  */
-async function load(page: Page, url: string, tries = 5): Promise<void> {
+async function load(page: Page, url: string, errors: string[], tries = 5): Promise<void> {
   let isAborted = false;
   page.on("requestfailed", (request) => {
     isAborted ||= request.failure()?.errorText === "net::ERR_NETWORK_CHANGED";
   });
   try {
+    await page.goto("about:blank");
+    errors.length = 0;
     await page.goto(url);
     await page.locator(".ring svg").waitFor({ timeout: 15_000 });
   } catch (error) {
     if (!isAborted || tries === 1) throw error;
-    await load(page, url, tries - 1);
   }
+  // The ring appears even if a style sheet or the library for charts was aborted.
+  if (isAborted && tries > 1) await load(page, url, errors, tries - 1);
 }
 
 function test(title: string, task: () => Promise<void>): void {

@@ -47,6 +47,23 @@ Deno.test("ioredis and node-redis read and write; through Sentinel they go on wh
   });
 
   await t.step({
+    name: "redis-cli",
+    ignore: !isInstalled("redis-cli"),
+    async fn() {
+      const cli = async (port: number, line: string) => {
+        const { stdout } = await new Deno.Command("redis-cli", {
+          args: ["-p", `${port}`, ...line.split(" ")],
+        }).output();
+        return new TextDecoder().decode(stdout).trim().split("\n");
+      };
+      const [context] = await cli(ports[0]!, "denamo.put cart book");
+      await cli(ports[1]!, `denamo.put cart pen context ${context} r 2 w 3`);
+      assertEquals((await cli(ports[2]!, "denamo.get cart")).slice(2), ["values", "pen"]);
+      assertEquals(await cli(ports[2]!, "-3 get cart"), ["pen"]);
+    },
+  });
+
+  await t.step({
     name: "redis-benchmark",
     ignore: !isInstalled("redis-benchmark"),
     async fn() {

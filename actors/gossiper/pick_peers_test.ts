@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "../runtime/testing/assert.ts";
 import { SimulatedRandom } from "../simulated/random.ts";
 import { FailureDetector } from "./failure_detector.ts";
-import { type Peer, pickPeers } from "./peers.ts";
+import { type Peer, pickPeers } from "./pick_peers.ts";
 
 const OPTIONS = { expectedMs: 500, floorMs: 2_000, threshold: 8 };
 
