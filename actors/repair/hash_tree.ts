@@ -154,8 +154,8 @@ export class HashTree {
       else open.upTo = leaf.upTo;
       this.#replace(index, leaves, !isClosed && leaf.upTo !== null);
       if (leaf.upTo === null) return wrong;
-      // If the key that ended this leaf was removed, the last keys of the leaf now belong to the next leaf. So continue
-      // at the beginning of these keys.
+      // The key that marked the end of this leaf may have been removed. Then the keys after `cut`, the last boundary
+      // that still exists, have moved to the next leaf. So continue with these keys.
       at = cut;
       rest = rest.slice(inside.length - open.keys);
     }

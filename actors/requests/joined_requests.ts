@@ -47,7 +47,10 @@ export class JoinedRequests<T> {
   /** Maps a hash to the latest request of each key that has this hash. Nearly always, there is only one such key. */
   readonly #latest = new NumberMap<Turn<T>[]>();
 
-  /** Call `send` after the earlier requests for the key. If `mayBeJoined`, a later request may be sent instead. */
+  /**
+   * Calls `send` after the earlier requests for the key have ended, and passes the outcome to `done`. If `mayBeJoined`,
+   * a later request may take the place of this one while it waits. Then `done` gets the outcome of the later request.
+   */
   run(key: Uint8Array, send: (done: Done<T>) => void, mayBeJoined: boolean, done: Done<T>): void {
     const hash = murmur3(key) | 0;
     const turns = this.#latest.get(hash);

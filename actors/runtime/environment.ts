@@ -144,6 +144,8 @@ export interface Connection {
   write(bytes: Uint8Array): Promise<number>;
   /** Close both directions at once. Pending and later reads on this side return null. Closing again does nothing. */
   close(): void;
+  /** Marks the connection of a client. While very many clients are busy, they read in turn, so that none starves. */
+  takeTurns?(): void;
 }
 
 /** Accepts connections. */

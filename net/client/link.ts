@@ -65,6 +65,7 @@ export class Link {
       const node = await greet(channel, null, core.version);
       const frame = await channel.receive();
       if (!frame) throw new NetworkError("reset", channel.closed ?? "hung up after the handshake");
+      channel.takeTurns();
       return new Link(address, channel, node, readMessage(ABOUT, frame), core.window());
     } catch (error) {
       channel.close("the handshake failed");

@@ -307,6 +307,7 @@ export class Connections {
   }
 
   async #serveClient(channel: Channel): Promise<void> {
+    channel.takeTurns();
     const session = new ClientSession(channel, this.context, this);
     this.#sendAbout(channel);
     this.#clients.set(channel, session);

@@ -16,7 +16,7 @@ export class ContextSeal {
   /** @param keys returns the keys: the first one makes new seals, and all of them can check seals. May be empty */
   constructor(readonly keys: () => readonly Uint8Array[]) {}
 
-  /** Returns the context with its seal. */
+  /** Appends a keyed hash (the seal) to a context, so that a node notices if a client changes the context. */
   close(context: Uint8Array): Uint8Array {
     const key = this.keys()[0];
     return key === undefined || context.length === 0 ? context : concatBytes(context, sealOf(context, key));

@@ -52,7 +52,7 @@ export const DENAMO: Commands = {
   "denamo.get": reads(-2, "Returns all values of a key, and their context. Option: R replicas.", get),
   "denamo.put": writes(
     -3,
-    "Writes a value that replaces the values of a context. Returns the new context. Options: CONTEXT c, W replicas, R (ignored).",
+    "Writes a value in place of those in a context. Returns the new context. Options: CONTEXT c, W n, R n (ignored).",
     (client, [key, value, ...options]) => put(client, key!, value!, options),
   ),
   "denamo.del": writes(

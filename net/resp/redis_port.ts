@@ -122,6 +122,7 @@ export class Server {
 
   async serve(connection: Connection): Promise<void> {
     if (this.sessions.size >= LIMITS.connections && !this.makeRoom()) return connection.close();
+    connection.takeTurns?.();
     const session = new Session(++this.connectionCount, connection, this);
     this.sessions.add(session);
     try {

@@ -50,6 +50,11 @@ export class Channel {
     return this.#connection.user;
   }
 
+  /** See {@link Connection.takeTurns}. */
+  takeTurns(): void {
+    this.#connection.takeTurns?.();
+  }
+
   /** The host of the other side, without the port: the same for all its connections. */
   get host(): string {
     return this.#connection.remote.host;

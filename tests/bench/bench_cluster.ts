@@ -3,7 +3,23 @@
 import { RealClock } from "../../actors/runtime/real/clock.ts";
 import { type Send, Streams } from "../../cli/bench/streams.ts";
 import { freePorts, LocalNode, settled } from "../../cli/local_node.ts";
+import { paint, table } from "../../cli/paint.ts";
+import { RealTerminal } from "../../cli/terminal.ts";
 import { Client } from "../../net/client/client.ts";
+
+const terminal = new RealTerminal();
+
+/** Prints a line about the progress. */
+export function say(line: string): void {
+  terminal.err(`${line}\n`);
+}
+
+/** Prints results. The keys of the rows are the headings. */
+export function printTable(rows: readonly Readonly<Record<string, string | number>>[]): void {
+  const headings = Object.keys(rows[0]!).map((name, i) => i === 0 ? name : `>${name}`);
+  const cells = rows.map((row) => Object.values(row).map((cell) => cell.toLocaleString("en")));
+  terminal.out(table(paint(terminal.coloured), headings, cells));
+}
 
 /** Processes with the default settings, in a temporary directory. Disposing of the cluster removes both. */
 export class BenchCluster implements AsyncDisposable {
@@ -28,7 +44,7 @@ export class BenchCluster implements AsyncDisposable {
       port: port!,
       directory: `${this.directory}/${name}`,
       flags: ["--log-level", "error", "--seeds", this.nodes[0]?.address ?? `127.0.0.1:${port}`, ...flags],
-      onLine: (line) => line.startsWith("denamo: ") || console.error(`${name} │ ${line}`),
+      onLine: (line) => line.startsWith("denamo: ") || say(`${name} │ ${line}`),
     });
     this.nodes.push(node);
     await node.ready();

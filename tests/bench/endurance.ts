@@ -2,7 +2,7 @@
 
 import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
 import { sleep } from "../../cli/local_node.ts";
-import { BenchCluster, measured, randomKeys } from "./bench_cluster.ts";
+import { BenchCluster, measured, printTable, randomKeys, say } from "./bench_cluster.ts";
 
 const mib = (sizeBytes: number) => Math.round(sizeBytes / 2 ** 20);
 
@@ -12,16 +12,17 @@ export async function steady(seconds: number, perSecond: number): Promise<void> 
   const watcher = await cluster.connect(0);
   const key = () => encodeUtf8(`key-${Math.floor(Math.random() * 100_000)}`);
   const streams = await cluster.write({ connections: 64, key, valueBytes: 100, replace: true, perSecond });
-  const print = (...cells: (string | number)[]) =>
-    console.log(cells.map((cell) => `${cell}`.padStart(12)).join(""));
-  print("second", "writes/s", "failed", "memory MiB", "disk MiB");
+  const rows = [];
   const stepS = seconds / 20;
   for (let step = 1; step <= 20; step++) {
     const { perSecond, failed } = await measured(streams, sleep(1000 * stepS));
     const { process, store } = await watcher.admin("status", {});
-    print(step * stepS, perSecond, failed, mib(process!.residentBytes), mib(store.engine.diskBytes));
+    const [memoryMiB, diskMiB] = [mib(process!.residentBytes), mib(store.engine.diskBytes)];
+    say(`after ${step * stepS} s: ${memoryMiB} MiB of memory, ${diskMiB} MiB of disk`);
+    rows.push({ second: step * stepS, perSecond, failed, memoryMiB, diskMiB });
   }
   await streams.stop();
+  printTable(rows);
 }
 
 /**
@@ -35,25 +36,25 @@ export async function duringJoin(seconds: number): Promise<void> {
     Promise.all(watchers.map((one) => one.admin("background", { set: { isPaused, mostBytesPerS: null } })));
   const load = { connections: 64, key: randomKeys(16), valueBytes: 100 };
   await pause(true);
-  console.error("measuring the highest rate");
+  say("measuring the highest rate");
   const flood = await cluster.write(load);
   const highest = await measured(flood, sleep(1000 * seconds));
   await flood.stop();
   const streams = await cluster.write({ ...load, perSecond: highest.perSecond / 2 });
-  console.error("measuring half of this rate");
+  say("measuring half of this rate");
   const quiet = await measured(streams, sleep(1000 * seconds));
   await pause(false);
-  console.error("a fourth node joins");
+  say("a fourth node joins");
   const join = async () => {
     await cluster.add();
     for (const until = performance.now() + 4_000 * seconds; performance.now() < until; await sleep(500)) {
       const { alive, moves } = await watchers[0]!.admin("status", {});
       if (alive === 4 && moves === null) return;
     }
-    console.error(`the join has not ended after ${4 * seconds} s`);
+    say(`the join has not ended after ${4 * seconds} s`);
   };
   const busy = await measured(streams, join());
   await streams.stop();
-  console.table({ "highest rate": highest, "half of it": quiet, "with background work": busy });
-  console.log(`With background work, p99 is ${(busy.p99Ms / quiet.p99Ms).toFixed(1)} times as high.`);
+  const parts = { "highest rate": highest, "half of it": quiet, "with background work": busy };
+  printTable(Object.entries(parts).map(([part, figures]) => ({ part, ...figures })));
 }

@@ -4,7 +4,7 @@
  */
 
 import { freePorts, sleep } from "../../cli/local_node.ts";
-import { BenchCluster, measured, randomKeys } from "./bench_cluster.ts";
+import { BenchCluster, measured, printTable, randomKeys, say } from "./bench_cluster.ts";
 import { median } from "./floor.ts";
 
 /** Starts a server. Disposing of the result kills it. */
@@ -54,21 +54,27 @@ export async function besideRedis(rounds: number): Promise<void> {
     return figureOf("redis-benchmark", `-p ${port} -c 64 -r 100000 ${load} --csv`, /^"[GS]ET","([\d.]+)"/m);
   };
   for (const port of ports) for (const command of ["set", "get"]) await rateOf(port, command, 16); // warm-up
-  const rows: Record<string, object> = {};
+  const rows = [];
   for (const pipeline of [1, 16]) {
     for (const command of ["set", "get"]) {
       const name = `${command.toUpperCase()}, pipeline of ${pipeline}`;
-      console.error(`measuring ${name}`);
+      say(`measuring ${name}`);
       const rates = ports.map((): number[] => []);
       for (let round = 0; round < rounds; round++) {
         for (const [i, port] of ports.entries()) rates[i]!.push(await rateOf(port, command, pipeline));
       }
       const [redis, single, triple] = rates.map((some) => Math.round(median(some)));
       const share = Number((single! / redis!).toFixed(2));
-      rows[name] = { "redis-server": redis, "one node": single, share, "three nodes": triple };
+      rows.push({
+        "per second": name,
+        "redis-server": redis!,
+        "one node": single!,
+        share,
+        "three nodes": triple!,
+      });
     }
   }
-  console.table(rows);
+  printTable(rows);
 }
 
 /** The load of `etcdctl check perf --load=xl`. It lasts a minute, and sends at most 15,000 writes a second. */
@@ -79,15 +85,15 @@ const XL_MS = 60_000;
 export async function besideEtcd(rounds: number): Promise<void> {
   const rows = [];
   for (let round = 1; round <= rounds; round++) {
-    console.error(`round ${round} of ${rounds}: one minute for each store`);
+    say(`round ${round} of ${rounds}: one minute for each store`);
     const etcd = await etcdRate();
     await using cluster = await BenchCluster.start(3);
     const streams = await cluster.write(XL);
     const { perSecond: denamo, ...more } = await measured(streams, sleep(XL_MS));
     await streams.stop();
-    rows.push({ etcd, denamo, times: Number((denamo / etcd).toFixed(2)), ...more });
+    rows.push({ round, etcd, denamo, times: Number((denamo / etcd).toFixed(2)), ...more });
   }
-  console.table(rows);
+  printTable(rows);
 }
 
 async function etcdRate(): Promise<number> {

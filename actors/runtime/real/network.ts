@@ -8,8 +8,13 @@ import {
   NetworkError,
   SIMULATED_DOMAIN,
 } from "../environment.ts";
+import { RealClock } from "./clock.ts";
 import { spareDescriptors } from "./descriptors.ts";
+import { ReadRounds } from "./read_rounds.ts";
 import { asNetworkError } from "./system_calls.ts";
+
+/** All nodes of a process share one event loop, and so they share the rounds. */
+const rounds = new ReadRounds(new RealClock());
 
 function endpointOf(address: Deno.NetAddr): Endpoint {
   return { host: address.hostname, port: address.port };
@@ -19,6 +24,7 @@ class RealConnection implements Connection {
   readonly remote: Endpoint;
   readonly #socket: Deno.Conn<Deno.NetAddr>;
   #open = true;
+  #takesTurns = false;
 
   constructor(socket: Deno.Conn<Deno.NetAddr>) {
     this.#socket = socket;
@@ -26,7 +32,18 @@ class RealConnection implements Connection {
     if ("setNoDelay" in socket) tune(socket as Deno.TcpConn);
   }
 
+  takeTurns(): void {
+    if (!this.#open || this.#takesTurns) return;
+    this.#takesTurns = true;
+    rounds.connections++;
+  }
+
   read(into: Uint8Array): Promise<number | null> {
+    const round = this.#takesTurns ? rounds.onRead() : null;
+    return round === null ? this.#read(into) : round.then(() => this.#read(into));
+  }
+
+  #read(into: Uint8Array): Promise<number | null> {
     if (!this.#open) return Promise.resolve(null);
     return this.#socket.read(into).catch((error) => {
       if (!this.#open) return null;
@@ -45,6 +62,7 @@ class RealConnection implements Connection {
   close(): void {
     if (!this.#open) return;
     this.#open = false;
+    if (this.#takesTurns) rounds.connections--;
     this.#socket.close();
     spareDescriptors.refill();
   }
