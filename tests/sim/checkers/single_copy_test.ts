@@ -42,6 +42,28 @@ for (const [name, temper] of Object.entries(TEMPERS)) {
   });
 }
 
+Deno.test("the checkers find no error if a stale read shows only the first of two versions of a retried write", () => {
+  const base = {
+    key: 0,
+    informed: true,
+    pauseMs: 0,
+    lastsMs: 1,
+    effect: 0,
+    fate: "ok",
+    quorum: 1,
+    staleMs: 0,
+  } as const;
+  const history = play([
+    { ...base, client: 1, kind: "put", lastsMs: 2, fate: "is tried twice" },
+    { ...base, client: 2, kind: "get" },
+    { ...base, client: 2, kind: "put" }, // replaces the first version before the retry creates the second
+    { ...base, client: 0, kind: "get", pauseMs: 10, staleMs: 10 },
+    { ...base, client: 0, kind: "put" },
+  ], TEMPERS["quorums of one"]!);
+  assertEquals(history.operations.at(-1)!.values.toSorted(), ["v0", "v2", "v4"]);
+  assertEquals(check(history), []);
+});
+
 Deno.test("lateRetries counts writes that a retry creates again after they were replaced", () => {
   const isCalm = (script: ScriptedCall[]) => lateRetries(play(script, TEMPERS["overlapping quorums"]!)) === 0;
   assert(fc.check(fc.property(scripts, isCalm), { numRuns: 10 * RUNS }).failed);

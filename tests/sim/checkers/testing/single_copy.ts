@@ -101,6 +101,7 @@ export function play(script: readonly ScriptedCall[], temper: Temper, apply: App
       operation.values = [...copy.live.values()].filter((live) => live !== null);
     } else if (!copy.live.has(id)) {
       const version = copy.seen.has(id) ? id + 0.5 : id;
+      if (version !== id) operation.isTwice = true;
       const next = apply(copy, version, value, cause === null ? NOTHING : contexts.get(cause)!);
       states.set(key, [...states.get(key) ?? [], [effectMs, next]]);
     }
