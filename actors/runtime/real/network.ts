@@ -53,7 +53,9 @@ class RealConnection implements Connection {
 
   write(bytes: Uint8Array): Promise<number> {
     if (!this.#open) return Promise.reject(new NetworkError("closed", "the connection is closed"));
-    return this.#socket.write(bytes).catch((error) => {
+    const written = this.#socket.write(bytes);
+    if (this.#takesTurns) rounds.onWrite(written);
+    return written.catch((error) => {
       if (!this.#open) throw new NetworkError("closed", "the connection is closed");
       throw asNetworkError("send", error);
     });

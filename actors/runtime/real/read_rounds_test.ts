@@ -1,6 +1,6 @@
 import { assertEquals } from "../testing/assert.ts";
 import { fake } from "../testing/fake.ts";
-import { FULL_TURN, ReadRounds } from "./read_rounds.ts";
+import { FULL_TURN, ReadRounds, SHORT_ROUND } from "./read_rounds.ts";
 
 function crowded() {
   const { clock, environment } = fake();
@@ -18,14 +18,29 @@ function crowded() {
 
 Deno.test("after full turns of the event loop, connections wait until a turn is not full", async () => {
   const { turn } = crowded();
-  assertEquals([await turn(FULL_TURN, 1), await turn(FULL_TURN, 1), await turn(FULL_TURN, 1)], [0, 0, 0]);
+  assertEquals([await turn(FULL_TURN), await turn(FULL_TURN), await turn(FULL_TURN)], [0, 0, 0]);
   assertEquals(await turn(FULL_TURN - 1), 4 * FULL_TURN - 1);
   assertEquals(await turn(1), 4 * FULL_TURN);
 });
 
 Deno.test("waiting connections read again if no other connection reads after a full turn", async () => {
   const { turn } = crowded();
-  assertEquals([await turn(FULL_TURN), await turn(0, 10)], [0, FULL_TURN]);
+  assertEquals([await turn(SHORT_ROUND), await turn(0, 5)], [0, SHORT_ROUND]);
+  assertEquals(await turn(FULL_TURN), SHORT_ROUND, "the next round begins at once");
+});
+
+Deno.test("after a short round that only the timer has ended, connections do not wait for a while", async () => {
+  const { rounds, turn } = crowded();
+  assertEquals(await turn(FULL_TURN, 5), FULL_TURN);
+  assertEquals(rounds.onRead(), null);
+  await turn(0, 50);
+  assertEquals(await turn(FULL_TURN), FULL_TURN);
+});
+
+Deno.test("completed writes also fill a turn of the event loop", async () => {
+  const { rounds, turn } = crowded();
+  for (let i = 1; i < FULL_TURN; i++) rounds.onWrite(Promise.resolve());
+  assertEquals(await turn(1), 0);
 });
 
 Deno.test("connections never wait for each other while there are only few of them", () => {
