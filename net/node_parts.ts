@@ -132,7 +132,7 @@ function storesOf(materials: Materials): Pick<NodeParts, "ringManager" | "replic
     replicaStore: {
       ...common,
       core: cores.replicaStore,
-      open: () => openStore(materials, cores.memory),
+      open: () => openStore(materials, cores.memory, common.node),
       onSuspects: (partitions) => trust.save({ outdated: partitions }),
       refusing: () => life.refusingWrites(),
       // The node has fetched all missing data. If it cannot save this fact, it fetches the data again after a restart.

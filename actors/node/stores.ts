@@ -2,6 +2,8 @@
 
 import { encodeUtf8, equalBytes, fromHex } from "../runtime/bytes.ts";
 import type { Environment } from "../runtime/environment.ts";
+import { murmur3 } from "../runtime/murmur3.ts";
+import type { NodeId } from "../objects/ids.ts";
 import type { Engine, Pace } from "../../storage/engine.ts";
 import { type EngineName, ENGINES, storeDirectory } from "../../storage/engines.ts";
 import { lookInto, openEngine, type OpenEngineOptions } from "../../storage/open.ts";
@@ -20,6 +22,14 @@ const VOLATILE = encodeUtf8("volatile");
 const MIB = 1024 * 1024;
 /** The hint store usually has few hints, so it needs little memory and disk space. */
 const SMALL = { segmentBytes: 4 * MIB, memtableBytes: 4 * MIB, cacheBytes: 4 * MIB } as const;
+
+/**
+ * The size of a node's memtable: 24 to 32 MiB, depending on its id. A flush slows a node down for a moment. Replicas
+ * get the same writes, so with equal sizes they would all flush at the same time, and every quorum would be slow.
+ */
+function memtableBytesOf(node: NodeId): number {
+  return 32 * MIB - murmur3(encodeUtf8(node)) % (8 * MIB);
+}
 
 /** Decisions that a test can replace to plant a bug. */
 export const NODE_MEMORY_CORE = {
@@ -48,9 +58,12 @@ export interface StoreParts {
 export async function openStore(
   parts: StoreParts,
   core: NodeMemoryCore,
+  node: NodeId,
 ): Promise<{ engine: Engine; lossy: boolean; isSerious: boolean; suspects: readonly number[] }> {
   const { settings: { path, engine: name }, journal, reserve } = parts;
-  const opened = await openIn(parts, path, core.openEngine, async (engine) => {
+  const open: typeof openEngine = (engine, options) =>
+    core.openEngine(engine, { ...options, memtableBytes: memtableBytesOf(node) } as OpenEngineOptions);
+  const opened = await openIn(parts, path, open, async (engine) => {
     const partitions = engine.partitions();
     if (journal.get(STORE) === null && partitions.length > 0) {
       const [data, own] = [storeDirectory(path, name), journalDirectory(path)];

@@ -1,5 +1,6 @@
 /** Starts the nodes that a benchmark measures, and puts load on them. */
 
+import { storedKeyOf } from "../../actors/objects/stored_key.ts";
 import { RealClock } from "../../actors/runtime/real/clock.ts";
 import { type Send, Streams } from "../../cli/bench/streams.ts";
 import { freePorts, LocalNode, settled } from "../../cli/local_node.ts";
@@ -44,7 +45,7 @@ export class BenchCluster implements AsyncDisposable {
       port: port!,
       directory: `${this.directory}/${name}`,
       flags: ["--log-level", "error", "--seeds", this.nodes[0]?.address ?? `127.0.0.1:${port}`, ...flags],
-      onLine: (line) => line.startsWith("denamo: ") || say(`${name} │ ${line}`),
+      onLine: (line) => line.startsWith("denamo: ") || line.includes(" INFO ") || say(`${name} │ ${line}`),
     });
     this.nodes.push(node);
     await node.ready();
@@ -66,7 +67,7 @@ export class BenchCluster implements AsyncDisposable {
       const client = await this.connect(i);
       senders.push((ended) =>
         client.submitPut(
-          key(),
+          storedKeyOf(key()),
           value,
           { replace },
           (outcome) => ended("put", outcome.ok ? null : outcome.code),
