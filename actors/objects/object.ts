@@ -111,8 +111,9 @@ export interface Write extends Pick<Sibling, "dot" | "requestId" | "crc32c" | "w
   /** See {@link Sibling.contentType}. */
   readonly contentType?: string | undefined;
   /**
-   * When the value was first written. Only for writes that change the expiry time of a value, or delete an expired one:
-   * a concurrent write then counts as newer. A new expiry time for a counter keeps its number, and ignores `value`.
+   * The time at which the present value was written, in milliseconds since the Unix epoch. It is set only if this write
+   * changes the expiry time of the value, or deletes an expired value. The new version keeps this old time, so that a
+   * value that another client writes meanwhile is younger, and wins. For a counter, such a write ignores `value`.
    */
   readonly ageMs?: number | undefined;
   /**

@@ -125,7 +125,10 @@ export const LIMITS = {
   newcomers: 4_096,
   /** TLS handshakes with one address at the same time. Further ones wait. Only used if the cluster has a secret. */
   handshakesPerAddress: 32,
-  /** How long a TLS handshake may wait to begin. It is long, because refused attackers would connect again at once. */
+  /**
+   * How long a new connection may wait in the queue for TLS handshakes. Keeping an attacker waiting costs less than
+   * refusing him, because he would connect again at once. So the time is long.
+   */
   handshakeWaitMs: 30_000,
   /** How long a failed TLS handshake still counts towards `handshakesPerAddress`. */
   failedHandshakeMs: 2_000,

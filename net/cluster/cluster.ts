@@ -34,7 +34,7 @@ const RUN_LIMIT_MS = 3_600_000;
 const LONG_SLEEP_MS = 60_000;
 /** {@link Cluster.run} rejects if, for this long, nothing was scheduled that could let its task continue. */
 const IN_VAIN_MS = 600_000;
-/** How often {@link Cluster.run} checks whether its task waits in vain or takes too long. */
+/** How often {@link Cluster.run} checks whether its task is stuck or has exceeded its time limit. */
 const LOOK_MS = 10_000;
 /** Names of simulated machines without a node. {@link Cluster.sleep} and the nemesis use their clocks. */
 const SLEEPER = "sleeper", NEMESIS = "nemesis";

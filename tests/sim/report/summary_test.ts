@@ -119,7 +119,7 @@ Deno.test("a run fails if retries often bring back replaced writes (late retries
   assertMatch(summarize(often, {}, 1_000), /^FAILED: late retries are not rare$/m);
 });
 
-Deno.test("late retries in only one history do not make a run fail (seeds 28990744 to 28991561)", () => {
+Deno.test("a run of the simulator passes if retried writes brought replaced values back in only one of its histories (seeds 28990744 to 28991561)", () => {
   const totals = totalsOf(ENOUGH - 1, EVERYTHING);
   const counts = { [LATE_RETRIES]: ENOUGH };
   totals.add({
