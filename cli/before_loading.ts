@@ -24,7 +24,7 @@ export function beginEarlyStop(): void {
   for (const signal of STOPS) Deno.addSignalListener(signal, stop);
 }
 
-/** Stop listening for signals, because another listener has taken over. Resolves to true if a signal has arrived. */
+/** Remove the SIGTERM and SIGINT listeners that were set for the time of loading. Resolves to true if one fired. */
 export async function endEarlyStop(): Promise<boolean> {
   if (!isListening) return false;
   isListening = false;

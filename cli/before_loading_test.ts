@@ -1,7 +1,7 @@
 import { assertEquals } from "../actors/runtime/testing/assert.ts";
 import { versionProblem } from "./before_loading.ts";
 
-Deno.test("an older Deno gets one line that names the oldest version that works", () => {
+Deno.test("if Deno is too old, a one-line error names the minimum version", () => {
   const message = (version: string) =>
     `denamo needs Deno 2.8 or later, but this is ${version}: try "deno upgrade"`;
   for (const version of ["1.46.3", "2.1.14", "2.7.14"]) {

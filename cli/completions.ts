@@ -30,7 +30,7 @@ export function completionScript(shell: Shell, commands: readonly Command[]): st
   return { bash, zsh, fish }[shell](entries, groupsOf(commands));
 }
 
-/** Maps the words typed so far to the possible next words: "" to all commands, and `storage` to its actions. */
+/** Maps the typed word to the words that may follow: "" to all commands, and `storage` to its subcommands. */
 function groupsOf(commands: readonly Command[]): Map<string, Choice[]> {
   const groups = new Map<string, Choice[]>([["", []]]);
   for (const [first, some] of Map.groupBy(commands, ({ name }) => name.split(" ")[0]!)) {
@@ -59,7 +59,7 @@ function entryOf({ name, flags, words = [] }: Command, commands: readonly Comman
   };
 }
 
-/** Returns the values that a placeholder allows. In `always|never|MS`, only the words in lower case are values. */
+/** The completions for a placeholder in the help text: for `always|never|MS`, these are `always` and `never`. */
 function valuesOf(placeholder: string, commands: readonly Command[]): Values {
   if (placeholder === "COMMAND") return [...new Set(commands.map(({ name }) => name.split(" ")[0]!))];
   if (PATHS.has(placeholder)) return "path";

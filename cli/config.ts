@@ -171,7 +171,7 @@ export const PATH_VARIABLE = "DENAMO_CONFIG_PATH";
 const NO_FIELDS = [PATH_VARIABLE, SECRET_VARIABLE, USER_VARIABLE, `${USER_VARIABLE}_PATH`];
 const VARIABLES = [...PATHS.map(variableName), ...NO_FIELDS];
 
-/** Matches variables that are no settings: Kubernetes and Docker set them for services like `denamo` and `denamo-x`. */
+/** Matches variables like `DENAMO_SERVICE_HOST`. Kubernetes and Docker set them, and they are not denamo's settings. */
 const LINK_NAME =
   /^DENAMO(_\w+)?_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?|ENV_\w+)$/;
 const LINK_VALUE = /^(tcp|udp|sctp):\/\/|^\/[^/]+\/[^/]+$/;

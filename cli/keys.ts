@@ -1,4 +1,4 @@
-/** Reads secrets and certificates from files or variables. In flags, every user of the machine could see them. */
+/** Reads secrets and certificates from files or variables, never from flags, which all users of a machine can see. */
 
 import { LIMITS } from "../actors/runtime/limits.ts";
 import type { Log } from "../actors/runtime/environment.ts";
@@ -77,7 +77,7 @@ export function nodeKeysFrom(terminal: Terminal, config: Config): NodeKeys {
   return { secrets, http };
 }
 
-/** Pass changed secrets and certificates to the running node. A file may be half written, so it is read twice. */
+/** Poll the secrets and certificates, and pass changes to the node once two reads agree: a file may be half written. */
 export function followKeys(
   node: RunningNode,
   first: NodeKeys,

@@ -90,7 +90,7 @@ export function choice<const W extends string>(...words: readonly W[]): Kind<W> 
   };
 }
 
-/** A context as `denamo get` prints it: bytes in hexadecimal. It is empty for a key that does not exist. */
+/** The version information (context) that `denamo get` prints, in hex. It is empty for a key that does not exist. */
 export const context: Kind<Uint8Array> = parsed(
   "bytes in hexadecimal, an even number of digits 0-9 and a-f",
   "HEX",

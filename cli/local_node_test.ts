@@ -3,7 +3,7 @@ import type { NodeClient } from "./node_client.ts";
 import { freePorts, invocation, settled } from "./local_node.ts";
 import { STATUS } from "./testing/states.ts";
 
-Deno.test("settled: it waits until every node is a member and connected to the others", async () => {
+Deno.test("settled() waits until every node is a member and is connected to the others", async () => {
   const answers = [[1, 0], [3, 0], [3, 1], [3, 2], [3, 2], [3, 2]].map(([alive, peers]) => (
     { ...STATUS, alive, connections: { clients: 1, peers } }
   ));
@@ -13,7 +13,7 @@ Deno.test("settled: it waits until every node is a member and connected to the o
   assertEquals(answers.length, 0);
 });
 
-Deno.test("invocation: it returns the command that runs denamo in the same way as this process", () => {
+Deno.test("invocation() returns the command that runs denamo in the same way as this process", () => {
   const npx = `npx -y deno@${Deno.version.deno} task denamo`;
   assertEquals(invocation("", "/usr/bin/deno", false), "deno task denamo");
   assertEquals(invocation("run-script", "/usr/bin/deno", false), "deno task denamo");

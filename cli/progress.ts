@@ -26,7 +26,7 @@ export class Progress {
     const now = this.#now();
     if (now - this.#shownAt < (watched ? REDRAW_EVERY_MS : LINE_EVERY_MS)) return;
     this.#shownAt = now;
-    // The text needs its room first, and the bar gets the rest.
+    // The bar gets only the columns that the text leaves free.
     const room = Math.max(0, Math.min(BAR_COLUMNS, columns - 2 - text.length));
     const line = `${bar(share, room).padEnd(room, "·")} ${text}`.trimStart();
     this.#terminal.err(watched ? `${CLEAR_LINE}${line.slice(0, columns - 1)}` : `${text}\n`);

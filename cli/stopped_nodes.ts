@@ -1,4 +1,4 @@
-/** Finds data of stopped nodes. A node that is started again with another port would not find its data by itself. */
+/** Finds data of stopped nodes. Data directories are named after ports, so a node on a new port would start empty. */
 
 import { type Disk, DiskError } from "../actors/runtime/environment.ts";
 import { namesIn } from "../actors/node/files.ts";

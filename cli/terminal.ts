@@ -8,7 +8,7 @@ import { Lines, NewFile } from "./text_files.ts";
 /** The bits of a file's mode that give rights to users other than the owner. */
 const FOR_OTHERS = 0o077;
 
-/** Saves the window, hides the cursor, and cuts long lines: https://invisible-island.net/xterm/ctlseqs/ctlseqs.html */
+/** Escape codes of xterm that switch to the alternate screen, hide the cursor, and turn off line wrapping. */
 const TAKE_WINDOW = "\x1b[?1049h\x1b[?25l\x1b[?7l";
 const GIVE_WINDOW = "\x1b[?7h\x1b[?25h\x1b[?1049l";
 
@@ -70,12 +70,12 @@ export class RealTerminal {
 
   /** Write text to standard error. Errors are ignored: they cannot be reported anywhere. */
   err(text: string): void {
-    this.giveWindow(); // otherwise the text would vanish together with the window
+    this.giveWindow(); // leave full-screen mode first, because leaving it later would erase the text
     if (this.#neverWaits) standardError.write(text);
     else writeAll(this.#stderr, new TextEncoder().encode(text));
   }
 
-  /** Use the whole window until `giveWindow` is called. `onKey` gets each key as the terminal sends it, even Ctrl-C. */
+  /** Enter full-screen mode until `giveWindow` is called. `onKey` gets the raw input of each key, even Ctrl-C. */
   takeWindow(onKey: (key: string) => void, onResize: () => void): void {
     this.#onResize = onResize;
     if (Deno.build.os !== "windows") Deno.addSignalListener("SIGWINCH", onResize);

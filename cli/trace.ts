@@ -90,7 +90,7 @@ export function waterfall(paint: Paint, spans: readonly Span[]): string {
   return table(paint, ["step", "node", ">start ms", ">took ms", ""], rows);
 }
 
-/** Returns the start of a span. If it is outside of the parent span, because clocks differ, returns a time inside. */
+/** The start time at which to draw a span. If clock skew puts it outside its parent span, it is moved inside. */
 function withinParent({ startMs, durationMs }: Span, parent: Span | null): number {
   if (parent === null) return startMs;
   if (startMs <= parent.startMs + parent.durationMs) return Math.max(startMs, parent.startMs);

@@ -17,7 +17,7 @@ function span(id: string, parentId: string | null, startMs: number, durationMs: 
   };
 }
 
-Deno.test("waterfall: if wrong clocks place a step outside its parent step, it is moved inside", () => {
+Deno.test("trace view: if clock skew places a span outside its parent span, the span is moved inside", () => {
   const spans = [
     span("request", null, 100, 50),
     span("slow", "request", 130, 60), // ends later than the request, which did not wait for it

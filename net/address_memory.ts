@@ -20,7 +20,7 @@ export function loadAddress(journal: Pick<NodeJournal, "get">, node: NodeId): An
   return { node, life, address: decodeUtf8(bytes.subarray(LIFE_BYTES)) };
 }
 
-/** Save an address, without waiting until it is durable. If it is lost, the member announces it again. */
+/** Save a member's address, without waiting for the disk. If a crash loses it, the member announces it again. */
 export function saveAddress(journal: Pick<NodeJournal, "set">, { node, life, address }: Announcement): void {
   const number = new Uint8Array(LIFE_BYTES);
   putU32(number, 0, life);
@@ -33,8 +33,8 @@ function factOf(node: NodeId): string {
 
 /**
  * Refuse to start if this data directory is a copy, and a process runs on the original directory. That process has the
- * same node id, and answers at the node's last known address. A process of another cluster is ignored: then this
- * cluster was restored from a backup of the other one.
+ * same node id, and answers at the node's last known address. A process there with another cluster id is ignored: it
+ * belongs to the cluster from whose backup this node was restored.
  *
  * @throws {Error} that names the directory and the address in use
  */

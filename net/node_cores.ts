@@ -14,7 +14,7 @@ import { RING_MANAGER_CORE } from "../actors/ring_manager/ring_manager.ts";
 import { LISTENER_CORE } from "./native/listener_options.ts";
 import type { Version } from "./wire/messages/handshake.ts";
 
-/** The decision functions of a node. They are pure. A test plants a bug by replacing one of them. */
+/** Pure functions that make a node's decisions. A test can replace one with a faulty version to simulate a bug. */
 export const NODE_CORES = {
   coordinator: COORDINATOR_CORE,
   ringManager: RING_MANAGER_CORE,

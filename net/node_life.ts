@@ -163,7 +163,7 @@ export class Life {
     };
   }
 
-  /** Returns the part of `status` that no actor provides. */
+  /** Returns the figures for the node's status report that concern the whole process, and not a single actor. */
   figures(
     system: ActorSystem,
     others: Pick<NodeStatus, "clockAheadMs" | "openHttp" | "traces">,

@@ -332,8 +332,8 @@ async function onForgotten(
   { env, journal, collection, life, system }: Materials,
   start: ProcessLife,
 ): Promise<void> {
-  // Several members may report the same start: handle it only once. But a process can raise its start number while it
-  // runs. If a later report has a higher number, handle it again, because this node's number must be higher still.
+  // Several members may report the same forgotten start of this node: handle it only once. The exception is a report
+  // with a start number that is not below this node's own: then this node must raise its own number again.
   if (life.trust.knows(start)) return;
   collection.doubt();
   env.log.error("the directory is an older copy: this node fetches all data again, and no longer votes", {

@@ -122,7 +122,7 @@ export class Requests {
     this.#lead = context.ref<LeadProtocol>("lead");
   }
 
-  /** Read a key, and pass the outcome to `done`. Concurrent reads of the same key without `terms` may share it. */
+  /** Read a key, and pass the outcome to `done`. Concurrent reads of a key without `terms` may share one result. */
   submitGet(user: User | null, key: Uint8Array, terms: GetTerms | undefined, done: Done<GetOutcome>): void {
     const answer = this.#counting(false, done);
     const refusal = this.#refusalOf(user, "read", key);
@@ -131,7 +131,7 @@ export class Requests {
     else this.#reads.run(key, (done) => this.coordinator.submitGet(key, NO_TERMS, done), true, answer);
   }
 
-  /** Read a key. The context of the answer is sealed, so that a client may get it. */
+  /** Read a key. The context in the answer is signed, so that the client cannot forge it. */
   async get(user: User | null, key: Uint8Array, terms?: GetTerms): Promise<GetOutcome> {
     return this.#sealed(await new Promise((done) => this.submitGet(user, key, terms, done)));
   }

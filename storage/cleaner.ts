@@ -24,7 +24,7 @@ import type { JournalOptions } from "./journal/options.ts";
 
 /** The options of an engine that keeps all its records in one journal. */
 export interface CleanerOptions extends JournalOptions {
-  /** A log with fewer dead bytes than this is not cleaned. Default `LIMITS.deadBytes`. */
+  /** Cleaning starts only when overwritten and removed records take this many bytes. Default `LIMITS.deadBytes`. */
   readonly deadBytes?: number;
   /** Limits how fast the log is cleaned. Default: no limit. */
   readonly pace?: Pace;
@@ -34,7 +34,7 @@ export interface CleanerOptions extends JournalOptions {
 export interface Cleanable {
   /** Bytes of the log that no live key needs. */
   deadBytes(): number;
-  /** The newest segment that may have dead bytes. */
+  /** The newest segment that may contain overwritten or removed records. */
   newestDirty(): number;
   /** Append the live records of a segment again. After about every `sliceBytes`, yields how many bytes were copied. */
   rewrite(segment: number, sliceBytes: number): Iterable<number>;
@@ -46,7 +46,7 @@ export interface Cleanable {
 
 /** After copying this many bytes, the cleaner waits for the disk and lets other work run. */
 const SLICE_BYTES = 256 * 1024;
-/** If {@link Pace} does not allow more work now, the cleaner asks again after this time. */
+/** When the cleaner has reached its rate limit ({@link Pace}), it waits this long before it checks the limit again. */
 const PACE_MS = 10;
 
 export class Cleaner {
@@ -70,7 +70,7 @@ export class Cleaner {
     return deadBytes > floor && deadBytes * 2 > this.#journal.sizeBytes;
   }
 
-  /** Start to clean if enough of the log is dead. Engines call this after each write. */
+  /** Start cleaning if enough of the log is overwritten or removed records. Engines call this after each write. */
   poke(): void {
     if (this.#running || this.#isStopped || this.#journal.refusal !== null || !this.isWorthwhile) return;
     if (this.#options.clock.now() < this.#againAt) return;
@@ -117,7 +117,7 @@ export class Cleaner {
     onProgress(1);
   }
 
-  /** Wait until `pace` allows the copied bytes. Do not wait while more than three quarters of the log are dead. */
+  /** Wait until the rate limit `pace` allows `copiedBytes`. Ignore the limit while over 75% of the log is garbage. */
   async #pause(copiedBytes: number): Promise<void> {
     const { pace, clock } = this.#options;
     const isPressing = () => this.#owner.deadBytes() * 4 > this.#journal.sizeBytes * 3;

@@ -51,7 +51,7 @@ export function pause(clock: Clock, ms = 0): Promise<void> {
   return new Promise((resolve) => void clock.after(ms, resolve));
 }
 
-/** Give a damaged file a second name, so that people can still examine this file after a new one has replaced it. */
+/** Hard-link a damaged file under a second name, so that an operator can examine it after it has been replaced. */
 export function keepDamaged(disk: Disk, path: string): void {
   if (disk.exists(path) && !wasDamaged(disk, path)) disk.link(path, path + DAMAGED_SUFFIX);
 }

@@ -169,7 +169,7 @@ function none(problems: readonly tidy.Problem[]): void {
   if (problems.length > 0) throw new Error(`${problems.length} problems\n${problems.join("\n")}`);
 }
 
-Deno.test("imports: only lower layers, no circles between folders, no effects in pure files, and no unused files", async (test) => {
+Deno.test("the code has no imports of higher layers, no import cycles between folders, no impure imports in pure files, and no unused files", async (test) => {
   const graph = importGraph();
   assert(graph.size >= SOURCES.length, "the graph has every source");
   await test.step("files import only lower layers", () => none(tidy.layeringProblems(graph)));
@@ -264,7 +264,7 @@ Deno.test("planted bug is caught: a circle of imports spans two folders", () => 
   ]);
 });
 
-Deno.test("planted bug is caught: a pure file imports an actor", () => {
+Deno.test("planted bug is caught: a file that must have no side effects imports an actor", () => {
   const graph: tidy.ImportGraph = new Map([
     ["actors/ring_manager/claim.ts", [
       { to: "actors/ring_manager/ring_manager.ts", typeOnly: false },

@@ -16,7 +16,7 @@ const KINDS = [
     name: "error messages",
     count: 10,
     isTest: false,
-    pattern: /new \w*(?:Error|Failed)\((?:[^()]|\([^()]*\))*?["`].*?;$/gms,
+    pattern: /new \w*(?:Error|Failed)\((?:[^()]|\([^()]*\))*?["`](?=[\w${}.']+:? ).*?;$/gms,
   },
   { name: "test titles", count: 10, isTest: true, pattern: /Deno\.test\(\s*["`](.*)["`],/g },
 ];

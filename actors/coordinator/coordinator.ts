@@ -96,12 +96,12 @@ type UnderWay = GetUnderWay | PutUnderWay | DeliveryUnderWay;
 export class Coordinator {
   readonly nodes: Nodes;
   readonly #counts = { gets: 0, puts: 0, failures: {} as Record<string, number> };
-  /** The actor that got the last outcome. It is cached, because it usually gets the next outcome, too. */
+  /** The actor that got the outcome of the last request. It is cached, because it usually gets the next one, too. */
   #receiver: Ref<OriginProtocol> | null = null;
   readonly #underWay = new NumberMap<UnderWay>();
   /** Reads whose clients have their answer, oldest first. They only wait for slow replicas, to repair them. */
   readonly #lingering = new Set<GetUnderWay>();
-  /** Maps the request id of each recent forwarded write to the sender's number for it, to ignore repeated messages. */
+  /** Recent writes that other nodes forwarded to this one, as request id and ticket. Used to ignore duplicates. */
   readonly #forwarded = new Recent<RequestId, number>(LIMITS.recentRequests);
   #nextTicket: number;
   /** N, R and W, each limited to the number of members. */
@@ -193,7 +193,7 @@ export class Coordinator {
     if (terms !== null) this.#begin(new PutUnderWay(request, terms, this.#nextTicket++, this));
   }
 
-  /** Returns the conditions under which a request succeeds. Refuses a request that cannot begin, and returns null. */
+  /** Returns the quorum that a request must meet. If the request cannot begin, sends a refusal and returns null. */
   #admit(request: GetRequest | PutRequest, name: string, needed: number): PutTerms | null {
     const refusal = this.#refusal(request.deadline, name, needed);
     if (refusal !== null) {
@@ -267,7 +267,7 @@ export class Coordinator {
     this.#receiver.tell("answer", { ticket, outcome });
   }
 
-  /** Gives a request a new number (ticket). Answers with the old number are ignored from then on. */
+  /** Gives a request a new ticket, the number that replicas repeat in answers. Answers with the old one are ignored. */
   renew(request: GetUnderWay | PutUnderWay): void {
     this.#underWay.delete(request.ticket);
     request.ticket = this.#nextTicket++;

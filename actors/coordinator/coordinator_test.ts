@@ -761,7 +761,7 @@ Deno.test("coordinator: while a partition moves, every write is also sent to the
   await system.stop();
 });
 
-Deno.test("coordinator: at the limit of open requests, reads whose clients have an answer end first, then new requests are refused", async () => {
+Deno.test("coordinator: at its limit of open requests, it first drops reads that it has already answered, then refuses new requests", async () => {
   const { ref, get, read, outcomes, describe, clock, now, system } = await begin();
   await get();
   await read(SELF, held(objectOf(1, 1)));

@@ -46,7 +46,7 @@ const SILENT_ATTEMPT_MS = 150;
 
 /** One attempt to create the version of a write: the node `coordinator` is asked to create it. */
 export class Creation {
-  /** Whether this node no longer waits for the coordinator, which may have created the version all the same. */
+  /** Whether this node has stopped waiting for the node that it asked. That node may still have created the version. */
   isAbandoned = false;
   readonly #askedAt: number;
 
@@ -63,7 +63,7 @@ export class Creation {
     if (node === this.coordinator) this.isAbandoned = true;
   }
 
-  /** Stops waiting for the coordinator after some time, and sooner if another node can create the version instead. */
+  /** Gives up on the asked node if it takes too long. The time limit is shorter if another node can be asked next. */
   onSweep(nowMs: number): void {
     const { nodes, terms, request: { value } } = this.write;
     const triedMs = nowMs - this.#askedAt;

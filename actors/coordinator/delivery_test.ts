@@ -36,7 +36,7 @@ function begin(unsent: NodeId | null = null) {
   return { delivery, fates, sent };
 }
 
-Deno.test("delivery: a hint for two replicas counts as delivered only when both have stored it", () => {
+Deno.test("hint delivery: a hint for two replicas counts as delivered only when both have stored it", () => {
   const { delivery, fates, sent } = begin();
   assertEquals(sent, [A, B]);
   delivery.onReplicaWrote(A!, OK);
@@ -46,7 +46,7 @@ Deno.test("delivery: a hint for two replicas counts as delivered only when both 
   assertEquals(fates, ["arrived"]);
 });
 
-Deno.test("delivery: it fails if a replica refuses the hint, is disconnected or does not answer", () => {
+Deno.test("hint delivery: it fails if a replica refuses the hint, is disconnected or does not answer", () => {
   const refused = begin();
   refused.delivery.onReplicaWrote(A!, OK);
   refused.delivery.onReplicaWrote(B!, FULL);
@@ -64,7 +64,7 @@ Deno.test("delivery: it fails if a replica refuses the hint, is disconnected or 
   assertEquals(begin(B).fates, ["failed"]);
 });
 
-Deno.test("delivery: a hint is sent again to every silent replica, and the result is reported once", () => {
+Deno.test("hint delivery: a hint is sent again to every silent replica, and the result is reported once", () => {
   const { delivery, fates, sent } = begin();
   delivery.onSweep(100);
   assertEquals(sent, [A, B]);
@@ -75,7 +75,7 @@ Deno.test("delivery: a hint is sent again to every silent replica, and the resul
   assertEquals(fates, ["arrived"]);
 });
 
-Deno.test("delivery: a hint is outdated if a replica refuses it as older than a collected tombstone", () => {
+Deno.test("hint delivery: a hint is outdated if a replica refuses it as older than a collected tombstone", () => {
   for (const answers of [[COLLECTED, COLLECTED], [OK, COLLECTED], [COLLECTED, OK]] as const) {
     const { delivery, fates } = begin();
     delivery.onReplicaWrote(A!, answers[0]);

@@ -112,7 +112,7 @@ export class GetUnderWay {
     const { values, goneMs } = shownValues(conflicts, object, wallMs);
     const { key } = this.request;
     const context = encodeContext(seenIn(object), key, this.#read.place.ring.clusterId);
-    // An item of a key, such as a hash field, exists if any sibling has a value, even if another was deleted later.
+    // Hide deletes for an item, such as a hash field: if one client sets it while another deletes it, it still exists.
     const isGoneShown = goneMs !== undefined && !isItemKey(key);
     this.#answer(isGoneShown ? { ok: true, values, context, goneMs } : { ok: true, values, context });
   }

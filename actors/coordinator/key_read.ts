@@ -31,7 +31,7 @@ export interface ReadTerms {
 
 /** A replica has at least this long to answer before others are asked, too. */
 const LATE_MS = 25;
-/** All replicas are asked after this time at the latest, so that some can answer before a silent one counts as lost. */
+/** The longest wait before all replicas are asked. They then have time to answer before a silent one fails the read. */
 const LATEST_MS = LOST_MS / 4;
 const SILENT: ReadAnswer = { ok: false, code: "unavailable" };
 
@@ -50,7 +50,7 @@ export class KeyRead {
   /** The replicas in the order in which they are asked. The first `#asked` of them were asked already. */
   readonly #order: readonly NodeId[];
   #asked = 0;
-  /** False once any answer is late, missing or an error. While it is true, enough replicas can still answer. */
+  /** True until an answer is late, missing or an error. Until then, the read need not check whether it must fail. */
   #isHopeful = true;
 
   /** Asks R replicas, or all of them if any member seems to be away. */
@@ -155,7 +155,7 @@ export class KeyRead {
     return [...this.quorum.silent(), ...this.quorum.silentStandIns()].some((node) => !this.isLost(node));
   }
 
-  /** A message for people that says why the read is `impossible`. */
+  /** The error message for a read that fails because fewer than R replicas can answer. */
   get shortage(): string {
     const possible = this.quorum.possible((node) => this.isLost(node));
     const { replicas: { length } } = this.place;

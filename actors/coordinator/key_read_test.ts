@@ -84,7 +84,7 @@ Deno.test("key read: the other replicas are asked if an answer is late or a repl
   assertEquals([refused.after(REFUSED, "b"), refused.said()], ["open", ["c"]]);
 });
 
-Deno.test("key read: all replicas are asked at once if any member seems to be away", () => {
+Deno.test("key read: all replicas are asked at once if any member seems to be down", () => {
   assertEquals(begin({ areAllThere: false }).said(), ["a", "b", "c"]);
 });
 

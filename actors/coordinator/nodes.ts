@@ -194,7 +194,7 @@ export class Nodes {
     if (this.lost.has(node)) return true;
     if (node === this.self) return false;
     const silentMs = this.silentMs(node, askedAt);
-    // A node may be alive without having an answer for this request. So it is lost only if it ignores a probe, too.
+    // Ping a silent node. If only this request was lost, the node answers the ping, and so does not count as failed.
     if (silentMs >= PROBE_MS) this.probe(node);
     if (silentMs >= patienceMs) this.lost.add(node);
     return silentMs >= patienceMs;
@@ -215,10 +215,10 @@ export class Nodes {
   }
 
   /**
-   * How long to wait for the answers of some nodes, before other nodes are asked or the same ones are asked again. If
-   * all nodes have much to do, all of them are slow, and more messages would only make them slower. So the time depends
-   * on how long the fastest of these nodes usually takes. It is at most half of `LOST_MS`. Otherwise a stand-in that
-   * is asked after this time would count as lost before it could answer.
+   * How long to wait for these nodes before the request is repeated or sent to others: a multiple of the usual response
+   * time of the fastest one. So a busy cluster, in which all nodes are slow, is not slowed further by extra messages.
+   * The limit is half of `LOST_MS`, the time after which silent nodes count as failed, so that a node that is asked
+   * next still has time to answer.
    */
   patienceMs(nodes: readonly NodeId[]): number {
     let usualMs = Infinity;
@@ -237,7 +237,7 @@ export class Nodes {
     this.read(node, { ...question, deadline: now + LOST_MS });
   }
 
-  /** The lost nodes to probe. Nodes that are down are left out: the gossiper reports when they return. */
+  /** The nodes to ping because they stopped answering. Omits those that gossip calls down: it reports their return. */
   toProbe(): readonly NodeId[] {
     return [...this.lost].filter((node) => !this.#down.has(node));
   }

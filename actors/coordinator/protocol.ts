@@ -82,7 +82,7 @@ export type PutOutcome = PutSuccess | GetSuccess | Failure;
 export interface Origin {
   /** The actor that sent the request, for example the listener of this node or the coordinator of another node. */
   readonly origin: Address;
-  /** The sender's number for the request. The outcome carries the same number. */
+  /** A number that the sender chooses. It is sent back with the outcome, so that the sender can find its request. */
   readonly ticket: number;
 }
 
@@ -129,8 +129,8 @@ export interface PutRequest extends ClientRequest {
   /** The media type of the value, as the client gave it. */
   readonly contentType?: string | undefined;
   /**
-   * The time when the present value was written. Only set if this write changes the value's expiry time, or deletes an
-   * expired value. The write then gets the same time, so that a value that another client sets meanwhile wins.
+   * When the present value was written. Only set if this write changes the expiry time, or deletes an expired value.
+   * The new version keeps this old time, so that a value that another client sets meanwhile is newer, and wins.
    */
   readonly ageMs?: number | undefined;
   /**
@@ -157,7 +157,7 @@ export type CoordinatorProtocol = OriginProtocol & {
   put: [PutRequest, void];
   /** A replica's answer to `replica_store.read`. */
   replicaRead: [{ ticket: number; replica: NodeId; answer: ReadAnswer }, void];
-  /** A replica has made the writes with these tickets durable. */
+  /** A replica has made some writes durable. `tickets` are the numbers that the coordinator gave these writes. */
   stored: [{ tickets: readonly number[]; replica: NodeId }, void];
   /** A replica's answer to `replica_store.write`. A success usually arrives as the message `stored` instead. */
   replicaWrote: [{ ticket: number; replica: NodeId; answer: WriteAnswer }, void];

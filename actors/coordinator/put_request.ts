@@ -62,7 +62,7 @@ interface Asking {
   readonly name: "asking";
   readonly work: KeyRead;
   readonly coordinator: NodeId;
-  /** Whether a replica already has this write. Then the replicas are asked again, for the object with its values. */
+  /** Whether an earlier attempt of this write has reached a replica. Then this read fetches the values, too. */
   readonly isMade: boolean;
 }
 
@@ -80,7 +80,7 @@ export class PutUnderWay {
   tried: NodeId[] = [];
   /** The owner for which this node keeps the write as a hint; null if this node does not stand in for an owner. */
   #standsInFor: NodeId | null = null;
-  /** Whether some node may have stored the write. If so, a failure of the write is never `definite`. */
+  /** Whether some node may have stored the write. If so, a failure must not claim that nothing was written. */
   #inDoubt = false;
   #lastFailure: Failure | null = null;
   readonly nodes: Nodes;
@@ -123,8 +123,8 @@ export class PutUnderWay {
     this.#standsInFor = isSelf && !replicas.includes(self)
       ? replicas.find((id) => nodes.isDown(id)) ?? replicas[0]!
       : null;
-    // With `replace`, this node asks the replicas for their version vectors before it forwards the write. If the other
-    // node asked them, a write that is delayed on the way would also replace newer writes.
+    // With `replace`, this node finds out which versions to replace before it forwards the write. If the receiving node
+    // did that, a write that was delayed on the network would also replace writes that were made after it.
     const isAlone = recipients.length === 1 && recipients[0] === self;
     const asksForContext = this.request.replace && !isAlone;
     if (asksForContext || isSelf && (this.#isAgain || isCutOff(this))) this.#ask(coordinator);
@@ -137,9 +137,9 @@ export class PutUnderWay {
   }
 
   /**
-   * Whether the version must not be created twice. An increment would be added twice. A change of the expiry time also
-   * copies the increments that the node knows (`objects/tally.ts`). If two nodes made such copies, one copy would
-   * replace the other, and increments could be lost.
+   * Whether this write must never be retried at a second node. An increment would then be added twice. A change of the
+   * expiry time copies the counter's increments into its version (`objects/tally.ts`). If two nodes each created that
+   * version, only one of the two would be kept, and increments that only the other had copied would be lost.
    */
   get #isOnce(): boolean {
     const { adds, ageMs, value } = this.request;
@@ -178,7 +178,7 @@ export class PutUnderWay {
     if (!isSent) this.#tryNext();
   }
 
-  /** The message that asks this node's store for the version. `...request` would take several times as long. */
+  /** Builds the request to create the version. It lists each field, because `...request` is several times slower. */
   #mint(caughtUp: boolean): Mint {
     const { request, ticket, place: { partition, epoch } } = this;
     const { key, value, crc32c, context, requestId, deadline, trace } = request;
@@ -376,7 +376,7 @@ export class PutUnderWay {
   /** When all replicas have answered or the time is up, stores their merged object here, and creates the version. */
   #endCatchUp(read: KeyRead): void {
     const { self } = this.nodes;
-    // If no other replica answers, this node may be cut off. Then it must create no version.
+    // If no other replica answers, this node may be cut off and unable to reach W. Then let another node try the write.
     const isAnswerMissing = !read.isHeard && this.terms.needed > 1 && this.place.replicas.length > 1;
     const patienceMs = CATCH_UP_MS + (isAnswerMissing ? LOST_MS : 0);
     if (read.isAwaited && this.nodes.now() < read.askedAt + patienceMs) return;

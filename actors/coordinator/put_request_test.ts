@@ -173,7 +173,7 @@ Deno.test("put: a write that replaces all values takes its context from the merg
   assertEquals(decodeSeen(minted[0]!.context!, KEY, CLUSTER)?.clock, [{ actor: ACTOR, counter: 4 }]);
 });
 
-Deno.test("put: the only replica of a key need not ask itself which versions a write replaces", () => {
+Deno.test("put: if this node is a key's only replica, it overwrites the key without reading it first", () => {
   const { said, minted } = begin([SELF], { replace: true });
   assertEquals([said, minted[0]?.replace], [["mint"], true]);
   assertEquals(begin([OTHERS[0]!], { replace: true }).said, ["ask cd"]);
@@ -485,7 +485,7 @@ Deno.test("put: every reason for which the store refuses a write has an error co
   );
 });
 
-Deno.test("put: a repeated write without a context does not get a context from the replicas", () => {
+Deno.test("put: if a write has no context, its retry does not take one from the replicas either", () => {
   const { put, minted } = begin(ALL, { again: true, requestId: "56".repeat(16) });
   for (const replica of ALL.slice(1)) put.onReplicaRead(replica, { ok: true, object: object("old") });
   assertEquals(minted.map(({ context }) => context), [null]);

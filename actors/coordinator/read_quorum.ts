@@ -73,7 +73,7 @@ export class ReadQuorum {
   #asked: readonly NodeId[];
   /** The answers of the nodes in `#asked`, in the same order. An entry is undefined until the node has answered. */
   readonly #findings: (Finding | undefined)[] = [];
-  /** The meaning of the first answer. `#isMixed`: whether any other answer has a different meaning. */
+  /** What the first node has answered. `#isMixed` below is true if another node has answered something different. */
   #first: Finding | undefined;
   #isMixed = false;
   #doubted = NOBODY;
@@ -183,8 +183,8 @@ export class ReadQuorum {
       return answer.code === "unreadable" ? "unreadable" : "silent";
     }
     if (answer.object === null) return "nothing";
-    // The merged object gets the earliest round of tombstone collection (stamp) of all answers, even of damaged ones.
-    // If the round is too early, replicas refuse the object. If it were too late, a deleted value could come back.
+    // Each answer says in which round of tombstone collection it was read (its stamp). Keep the earliest: at worst,
+    // replicas then refuse the merged object as too old. With a later round, they might accept a deleted value again.
     this.stamp = Math.min(this.stamp, answer.stamp ?? 0);
     const bytes = answer.object;
     for (const finding of this.#findings) {

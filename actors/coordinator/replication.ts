@@ -28,7 +28,7 @@ interface ReplicationOptions {
   readonly span: OpenSpan | undefined;
 }
 
-/** After this time, a write fails as soon as too few of its replicas can be expected to answer. */
+/** If a write is still waiting after this time, the coordinator begins to check whether it can still reach W. */
 const LATE_MS = 100;
 const UNSENT: WriteAnswer = { ok: false, code: "unavailable", definite: true };
 const LOST: WriteAnswer = { ok: false, code: "unavailable", definite: false };
@@ -40,7 +40,7 @@ export class Replication {
   /** When to send the object to silent nodes again. Null until the write has taken `LATE_MS`. */
   #resend: Resend | null = null;
   readonly #sentAt: number;
-  /** False once any answer is late, missing or a refusal. While it is true, enough replicas can still answer. */
+  /** True until an answer is late, missing or a refusal. Until then, the write need not check whether it must fail. */
   #isHopeful: boolean;
 
   constructor(

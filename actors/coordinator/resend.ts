@@ -8,7 +8,7 @@
 
 /** The delay before the first repetition. Each further delay is twice as long. */
 const RESEND_MS = 250;
-/** A link that carries fewer bytes per millisecond than this counts as broken. The limit is 1 MiB per second. */
+/** The slowest network speed that timeouts allow for, in bytes per millisecond: 1 MiB per second. */
 const SLOWEST = 2 ** 20 / 1_000;
 
 export function carryMs(sizeBytes: number): number {
@@ -33,7 +33,7 @@ export class Resend {
     this.expect(sizeBytes);
   }
 
-  /** Allows more time for answers of this size. Called when one answer has shown how large the others may be. */
+  /** Allows time to transfer `sizeBytes` before the next retry. Called when one replica's answer had that size. */
   expect(sizeBytes: number): void {
     const more = Math.max(0, sizeBytes - this.#sizeBytes);
     this.#sizeBytes += more;

@@ -32,7 +32,7 @@ export function expiry(answered: number, needed: number): WriteFailure {
 }
 
 interface WriteQuorumOptions extends QuorumOptions {
-  /** The second list of owners, with its own quorum. Absent if the partition does not move. */
+  /** The quorum of the partition's second list of owners. Only set while it moves between old and new owners. */
   readonly others?: QuorumOptions;
   /** Whether stand-ins may count. Ignored while the partition moves. Default: false. */
   readonly sloppy?: boolean;
@@ -138,8 +138,8 @@ export class WriteQuorum {
   }
 
   /**
-   * How many replicas acknowledged the write, including replicas for which a stand-in counts. While the partition
-   * moves, each of its two lists of owners is counted, and the result is for the list that lacks more acknowledgements.
+   * How many replicas acknowledged the write, directly or through a stand-in. While the partition moves, its old and
+   * its new owners are counted separately, and the count of the group that is further from its quorum is returned.
    */
   get answered(): number {
     const counts = this.#quorums.map(({ needed, replicas }) => {

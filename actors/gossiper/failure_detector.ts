@@ -25,9 +25,9 @@ export interface DetectorOptions {
 
 /** The moving averages cover about this many intervals. */
 const MEMORY = 64;
-/** At the start, the expected interval has the weight of this many observed intervals. */
+/** In the average interval between heartbeats, the initial estimate counts as this many measured intervals. */
 const PRIOR = 8;
-/** Limits how regular the intervals can seem. Otherwise one lost message could look like a failure. */
+/** Caps mean^2 / variance of the heartbeat intervals. With almost no variance, one lost message would raise alarm. */
 const MOST_REGULAR = 16;
 
 export class FailureDetector {

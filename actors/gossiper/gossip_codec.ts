@@ -28,7 +28,7 @@ const FORMAT = 1;
 const HEAD_BYTES = 15;
 const RUMOUR_BYTES = 41;
 export const GOSSIP_BYTES: number = gossipBytes(MOST_RUMOURS);
-/** The position of a value is its number in the format. Only append to this list. */
+/** A gossip message encodes each of these states as its index in this list. So add new states only at the end. */
 const LIVENESS: readonly Liveness[] = ["alive", "suspect", "down"];
 
 export function gossipBytes(rumours: number): number {

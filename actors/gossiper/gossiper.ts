@@ -103,7 +103,7 @@ class Gossiper {
     this.ring = ring;
     this.options.clocks.setMembers(ids);
     const newcomers = this.membership.setRing(ringDigest(ring), ids, this.#now());
-    // Send gossip to new members at once: for writes that expire, both sides must know each other's clock.
+    // Send gossip to new members at once: it carries this node's time, which they need for writes with an expiry time.
     if (this.membership.isFenced) return;
     for (const id of newcomers.slice(0, MOST_GREETED)) this.#send(id, this.membership.greet(id));
   }

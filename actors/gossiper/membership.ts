@@ -3,8 +3,8 @@
  *
  * If every node pinged every other node, each round would take n^2 messages, and a single bad link would be enough for
  * a node to believe that a member has failed. So nodes gossip (Dynamo, section 4.8; Demers et al., "Epidemic
- * Algorithms", 1987). In each round, a node raises its heartbeat and sends rumours to a few members (`peers.ts`), which
- * answer with newer rumours. A member whose heartbeat does not rise for too long becomes suspect
+ * Algorithms", 1987). In each round, a node raises its heartbeat and sends rumours to a few members (`pick_peers.ts`),
+ * which answer with newer rumours. A member whose heartbeat does not rise for too long becomes suspect
  * (`failure_detector.ts`), and later down. A member that hears that it is suspected raises its incarnation, which
  * overrides the suspicion (SWIM: Das, Gupta and Motivala, 2002, section 4.2).
  *
@@ -101,7 +101,7 @@ export class Membership {
     this.#self = { node, life, boot, incarnation: 0, heartbeat: 0, liveness: "alive" };
   }
 
-  /** Another process with this node's id and the highest start number. Null if this process has the highest one. */
+  /** The latest other process that has used this node's id. Null if this process has a higher start number. */
   get laterLife(): ProcessLife | null {
     const [latest] = [...this.#outlived].sort(([, a], [, b]) => b - a);
     return latest && latest[1] >= this.#self.life ? { bootId: latest[0], life: latest[1] } : null;
@@ -181,7 +181,7 @@ export class Membership {
     return views;
   }
 
-  /** Tests override this. */
+  /** Creates the failure detector for one member. Tests override this method. */
   protected newDetector(options: DetectorOptions, nowMs: number): FailureDetector {
     return new FailureDetector(options, nowMs);
   }

@@ -230,7 +230,7 @@ function gossip(one: Membership, other: Membership, round: number): void {
   }
 }
 
-Deno.test("FAULTS 50: a node raises its number of starts if other members have counted more starts of this node", () => {
+Deno.test("FAULTS 50: a node raises its restart counter if other members remember starts that it has forgotten", () => {
   // A copy with the same start number and a greater boot id would count as the later start here. The handshake
   // refuses such a copy.
   for (const life of [1, 3]) {

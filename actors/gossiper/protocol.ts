@@ -16,7 +16,7 @@ export type GossiperProtocol = {
   /** Send gossip to some members. Sent by the gossiper's own timer. */
   round: [Record<never, never>, void];
   ring: [{ ring: Ring }, void];
-  /** Raise this node's start number to `life`, which is above all that gossip has reported. Sent only by this node. */
+  /** Raise this node's start number to `life`, so that its gossip overrides older rumours. Sent only by this node. */
   outlive: [{ life: number }, void];
   describe: [Record<never, never>, readonly MemberView[]];
 };

@@ -28,7 +28,7 @@ import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
 import { periodic } from "../runtime/periodic.ts";
 import type { HandoffProtocol, Hint, HintFate, HintPage, HintStoreProtocol } from "./protocol.ts";
 
-/** Decisions that a test can replace to plant a bug. */
+/** The functions that make the handoff's decisions. A test can replace one of them to simulate a bug. */
 export const HANDOFF_CORE = {
   recipientsOf,
   standInsFor,
@@ -37,9 +37,9 @@ export const HANDOFF_CORE = {
 };
 
 /**
- * Returns the nodes that get a hint. Usually this is only the target. If it no longer owns the partition, these are all
- * owners. While the partition moves, they are the old and the new owners: the target may be about to drop its copy, and
- * the new owners may have read that copy before the hint was merged into it.
+ * Returns the nodes to deliver a hint to. Usually this is only `target`, the node that the hint was kept for. If
+ * `target` no longer owns the partition, all owners get the hint. While the partition moves, the old and the new owners
+ * get it, because the new owners may already have copied the partition from `target`, without this write.
  */
 function recipientsOf(ring: Ring, partition: number, target: NodeId): NodeId[] {
   const { owners, others } = ownersOf(ring, partition);
@@ -138,7 +138,7 @@ class Handoff {
     if (delivered > 0) log.info("hints were delivered", { target, delivered });
   }
 
-  /** Sends a hint to the recipients that are alive, and finds a node that keeps it for each of the others. */
+  /** Sends a hint to its live recipients. For each recipient that is down, finds a node to keep the hint meanwhile. */
   async #settle(target: NodeId, hint: Hint, known: Known): Promise<HintFate> {
     const recipients = this.options.core.recipientsOf(known.ring, hint.partition, target);
     const present = recipients.filter((id) => known.alive.has(id));

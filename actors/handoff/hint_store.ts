@@ -41,10 +41,10 @@ import { hasRoom } from "./hint_tally.ts";
 import { KeptHints, UNREADABLE } from "./kept_hints.ts";
 import type { HintedMint, HintStoreProtocol, HintStoreStatus, Keep } from "./protocol.ts";
 
-/** Decisions that a test can replace to plant a bug. */
+/** The functions that make the hint store's decisions. A test can replace one of them to simulate a bug. */
 export const HINT_STORE_CORE = { mint, verifyValues, decodeSeen, newActorId, hasRoom, mustRenew, isStale };
 
-/** Whether new versions need a new actor id after a hint was lost: only if the present id was used (`issued` times). */
+/** Whether the store needs a new id in version vectors after losing a hint: only if the old id named any version. */
 function mustRenew(issued: number): boolean {
   return issued > 0;
 }
@@ -224,7 +224,7 @@ class HintStore {
       this.#objects.answerWrite(body, { ok: false, code, definite });
     const found = await this.#find(target, key);
     if (found === UNREADABLE) return refuse("unreadable");
-    // A new hint replaces an outdated one. If the two were merged, the result would count as outdated, too.
+    // Do not merge with a stored hint that is too old to be delivered: the new write would be discarded along with it.
     const kept = found?.isOutdated ? null : found;
     const merged = kept === null || equalBytes(kept.bytes, object)
       ? object
@@ -310,7 +310,7 @@ class HintStore {
 
   async #onMint(body: HintedMint): Promise<void> {
     const { target } = body;
-    // The stamp is the earliest round of tombstone collection of all hints that are merged into the new version.
+    // The new version is marked with a round of tombstone collection (`stamp`): the earliest of all merged hints.
     let stamp = this.options.collection.announced;
     const found = await this.#find(target, body.key);
     const before = found === UNREADABLE ? null : found;

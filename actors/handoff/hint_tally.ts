@@ -37,7 +37,7 @@ export class HintTally {
     return this.#entries.find((entry) => entry.target === target)?.slot;
   }
 
-  /** Returns the engine's partition (slot) for a new hint: that of its target's other hints, or the first free one. */
+  /** Returns the storage partition (slot) for the hints of `target`: the one it already has, or the first free one. */
   claim(target: NodeId): number {
     const own = this.slotOf(target);
     if (own !== undefined) return own;

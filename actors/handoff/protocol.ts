@@ -38,7 +38,7 @@ export type HintStoreProtocol = {
   discard: [{ target: NodeId; hints: readonly Hint[]; isOutdated: boolean }, void];
   /** Return how many hints a leaving member still has to hand on to other members. */
   left: [Record<never, never>, HintsLeft];
-  /** Refuse hints from before this tombstone collection. `isClosed`: no such hint is left. Sent only by this node. */
+  /** Refuse hints older than this round of tombstone collection, if none is stored. Sent only by this node. */
   close: [{ epoch: number }, { isClosed: boolean }];
   describe: [Record<never, never>, HintStoreStatus];
 };

@@ -17,7 +17,7 @@ export function expiryOf(value: Expiry | null): Expiry {
   return value?.expiresMs === undefined ? {} : { expiresMs: value.expiresMs };
 }
 
-/** `none`: the value has no expiry time yet. `some`: it has one. `later`, `sooner`: the new time is later or sooner. */
+/** Conditions for setting an expiry time: the old one is absent (`none`) or set, or the new is `later` or `sooner`. */
 export type ExpiryCondition = "none" | "some" | "later" | "sooner";
 
 export type Change =
@@ -41,7 +41,7 @@ export type Change =
 export interface Effect {
   /** The new value (null deletes the key) and the options of the write. Absent if nothing is written. */
   readonly write?: (PutTerms & { readonly value: Uint8Array | null }) | undefined;
-  /** The old value after `set`, `delete` and `expire`, the new one after `increment`, else null. */
+  /** The client gets the old value for `set`, `delete` and `expire`, the new one for `increment`, else null. */
   readonly answer: Uint8Array | null;
   /** The size of the value after the change; 0 if the key does not exist. */
   readonly sizeBytes: number;

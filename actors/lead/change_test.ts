@@ -74,7 +74,7 @@ Deno.test("a change that would make a value too large is refused before memory i
   assertThrows(() => effectOf(change, null), ImpossibleChange, `the limit is ${LIMITS.valueBytes}`);
 });
 
-Deno.test("an increment with `isWhole` is refused if the value or the sum is no integer of 64 bits", () => {
+Deno.test("an integer increment is refused if the old value or the sum is not a 64-bit integer", () => {
   const written = (held: string | null, amount: string) => {
     const current = held === null ? null : { value: encodeUtf8(held), writtenMs: 1 };
     const { value, adds } = effectOf({ kind: "increment", amount, isWhole: true }, current).write!;

@@ -31,7 +31,7 @@ export interface LeadOptions {
   readonly ring: () => Ring;
 }
 
-/** How long to wait for the lead. After that, the change fails: it may have been made, so no other node is asked. */
+/** How long to wait for the node that makes a change. Then the change fails, without a retry: it may have been made. */
 const PATIENCE_MS = 3_000;
 const SWEEP_MS = 250;
 
@@ -94,7 +94,7 @@ class Lead {
     return new Promise((answer) => this.#changes.run(change.key, send, false, answer));
   }
 
-  /** Makes a change, but not after the deadline: another lead may have changed the key while this node was paused. */
+  /** Reads the key, and writes the changed value. Fails after the deadline, as the read may be outdated by then. */
   async #make(
     { key, change, requestId }: IdentifiedChange,
     deadline: number,

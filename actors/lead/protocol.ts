@@ -26,7 +26,7 @@ export interface IdentifiedChange extends KeyChange {
 export type LeadProtocol = OriginProtocol & {
   /** Find the key's lead (the first owner that can be reached), and let it make the change. Sent only by this node. */
   change: [KeyChange & Pick<ClientRequest, "patient">, ChangeOutcome];
-  /** Make a change at this node, because the sender considers this node the lead of the key. */
+  /** Make a change at this node, because the sender has found it to be the first reachable owner of the key. */
   apply: [IdentifiedChange, ChangeOutcome];
   /** The connection to a member broke. The member may have made changes without answering. Sent only by this node. */
   peerLost: [{ node: NodeId }, void];

@@ -111,7 +111,7 @@ function existing(
  */
 export function named(parts: readonly Part<Pick<Found, "key">>[]): Part<Named> {
   const [next = null] = parts.flatMap((part) => part.next ?? []).sort((a, b) =>
-    // For the same key, prefer the position of an item: if the next page began after the key, it would skip the items.
+    // Sort an item, such as a hash field, before its key: a next page that began after the key would skip its items.
     compareBytes(nameOf(a), nameOf(b)) || Number(isItemKey(b)) - Number(isItemKey(a))
   );
   const end = next && nameOf(next);
@@ -159,7 +159,7 @@ export function joined<K extends { readonly key: Uint8Array }>(
   return { keys, next: { partition, after: null } };
 }
 
-/** How many partitions to read at the same time. Grows slowly, because a few partitions may have enough keys. */
+/** How many partitions to read next, in parallel: about enough to find the `missing` keys, at most twice `looked`. */
 export function lookahead(looked: number, found: number, missing: number): number {
   const expected = found === 0 ? Infinity : Math.ceil(missing * looked / found);
   return Math.max(1, Math.min(expected, 2 * looked, MOST_AT_ONCE));

@@ -36,7 +36,7 @@ function pageOf(owner: string, held: Record<string, number>, count: number): Own
   return { owner, keys, next: keys.length < all.length ? keys.at(-1)!.key : null };
 }
 
-Deno.test("listing, `merged`: a page has every key that any owner has; if owners have different objects of a key, it names an owner of each", () => {
+Deno.test("listing: a merged page has every key that any replica has, and names one replica for each different state of the key", () => {
   const copies = fc.array(fc.tuple(copy, fc.integer({ min: 1, max: 40 })), { minLength: 1, maxLength: 4 });
   fc.assert(fc.property(copies, (copies) => {
     const { keys, next } = merged(copies.map(([held, count], i) => pageOf(`${i}`, held, count)));
@@ -80,7 +80,7 @@ function answer(
   return { asked: keys.map(keyOf), entries, done };
 }
 
-Deno.test("listing, `existing`: a key is left out if any owner knows that its values were deleted", () => {
+Deno.test("listing: a key is left out if any of its replicas knows that its values were deleted", () => {
   const old = objectOf("a", "old");
   const deleted = objectOf("b", null, old);
   const rewritten = objectOf("c", "new", deleted);
@@ -96,7 +96,7 @@ Deno.test("listing, `existing`: a key is left out if any owner knows that its va
   assertEquals(merge(old, deleted).siblings[0]!.tombstone, true);
 });
 
-Deno.test("listing, `existing`: if an owner has sent only some of its objects, the page ends before the first missing one", () => {
+Deno.test("listing: if a replica has sent only some of the requested objects, the page ends before the first missing one", () => {
   const live = encodeObject(objectOf("a", "value"));
   const all = Object.fromEntries([1, 2, 3, 4, 5].map((n) => [n, live]));
   const part = { keys: [1, 2, 3, 4, 5].map((n) => ({ key: keyOf(n), owners: [] })), next: keyOf(5) };
@@ -105,7 +105,7 @@ Deno.test("listing, `existing`: if an owner has sent only some of its objects, t
   assertEquals(found.next, keyOf(4));
 });
 
-Deno.test("listing, `named`: each key that has a value, or items of a Redis collection, is listed once, and in order", () => {
+Deno.test("listing: each key that holds a value or a Redis collection is listed once, and in order", () => {
   const byte = fc.constantFrom(0, 1, 2, 254, 255);
   const clientKey = fc.array(byte, { minLength: 1, maxLength: 2 }).map((bytes) => Uint8Array.from(bytes));
   const entry = fc.record({ key: clientKey, item: fc.option(fc.nat({ max: 3 })), isDeleted: fc.boolean() });
@@ -153,7 +153,7 @@ Deno.test("listing, `named`: each key that has a value, or items of a Redis coll
   );
 });
 
-Deno.test("listing, `joined`: page by page, all keys of all partitions are returned in order, and no page is too long", () => {
+Deno.test("listing: page by page, all keys of all partitions are returned in order, and no page is too long", () => {
   const partitions = fc.array(fc.uniqueArray(fc.integer({ min: 1, max: 250 }), { maxLength: 12 }), {
     minLength: 1,
   });
@@ -185,7 +185,7 @@ Deno.test("listing, `joined`: page by page, all keys of all partitions are retur
   }));
 });
 
-Deno.test("listing, `lookahead`: the fewer keys the partitions have, the more partitions are read at the same time", () => {
+Deno.test("listing: the fewer keys the partitions have, the more partitions are read at the same time", () => {
   assertEquals(lookahead(0, 0, 1000), 1);
   assertEquals(lookahead(1, 0, 1000), 2);
   assertEquals(lookahead(100, 0, 1000), 16);

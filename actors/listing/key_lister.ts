@@ -270,7 +270,7 @@ class KeyLister {
   /** Asks an owner for keys. Returns null without an answer, or if the owner's copy of the partition is not intact. */
   async #keysOf(owner: NodeId, stretch: Stretch & { readonly most: number }): Promise<OwnerPage | null> {
     const { partition } = stretch;
-    // `inspect` tells whether the owner's copy is complete. It is answered last, so that it also holds for the keys.
+    // `inspect` tells whether the owner's copy is complete. Ask it last, to notice data lost before the keys were read.
     const answers = await this.#ask(owner, (store, terms) =>
       Promise.all([
         store.ask("treeKeys", stretch, terms),

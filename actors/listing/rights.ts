@@ -3,7 +3,7 @@
  *
  * A user may be limited to keys with certain prefixes. The key lister then searches the range from the first to the
  * last prefix, and the keys that the user may not read are removed from the answer. The answer also says after which
- * key the listing continues. If the user may not read this key, the user's next prefix is used.
+ * key the listing continues. If the user may not read this key, the listing skips to the user's next prefix.
  */
 
 import type { User } from "../access/users.ts";

@@ -36,7 +36,7 @@ export interface Introduction extends ProcessLife {
 
 const BOOT_BYTES = 8;
 const LIFE_BYTES = 4 + BOOT_BYTES;
-/** How many starts of a node are remembered, at most, if other members report them before the node itself connects. */
+/** The most process starts that are remembered for one node. Further starts reported by other members are ignored. */
 const MOST_LIVES = 64;
 
 export class Lives {
@@ -45,7 +45,7 @@ export class Lives {
 
   constructor(readonly journal: Pick<NodeJournal, "get" | "set">) {}
 
-  /** Returns the latest start of a node's process that is known here, but not to the node itself; null if none. */
+  /** Returns the latest start of a connecting node that it has forgotten, as after a restore of its disk; or null. */
   forgottenBy({ nodeId, bootId, pastBootIds }: Introduction): ProcessLife | null {
     const isForgotten = (one: ProcessLife) => one.bootId !== bootId && !pastBootIds.includes(one.bootId);
     return this.#of(nodeId).findLast(isForgotten) ?? null;

@@ -237,7 +237,7 @@ export class NodeJournal implements AsyncDisposable {
     try {
       this.journal.seal();
       let segment: number | null = null;
-      // Include values that are not durable yet. Otherwise the old values would be appended after them.
+      // Include values that are not durable yet. Otherwise the rewrite would overwrite them with older values.
       const facts = [...new Map([...this.facts, ...this.#pending])];
       for (const fact of Array.from({ length: COPIES }, () => facts).flat()) {
         this.#append([fact]);
@@ -247,7 +247,7 @@ export class NodeJournal implements AsyncDisposable {
       await this.journal.sync();
       await this.journal.removeBefore(segment);
     } catch {
-      // No value is lost, because the old segments are still there. The property `refusing` says what is wrong.
+      // No value is lost, because the old segments are still there. The journal's `refusing` reports the error.
     }
   }
 

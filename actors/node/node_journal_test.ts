@@ -109,7 +109,7 @@ Deno.test("FAULTS 41: a journal that has lost the node's id or a vital entry doe
   }
 });
 
-Deno.test("node journal: if the journal has lost a start of the node, outlive() raises the number of starts, and records the loss", async () => {
+Deno.test("node journal: if it has lost the record of an earlier start, outlive() raises the restart counter and saves that start's id", async () => {
   const world = simulatedWorld(1);
   const node = await openWith(world, { doubts: [["in-doubt", BYTES]] });
   const { bootId } = node;

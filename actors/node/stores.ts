@@ -77,9 +77,9 @@ export async function openStore(
     const hadOutdated = saved.outdated === "all" || saved.outdated.length > 0;
     const store = { damage: engine.damageAtOpen, partitions, ...known };
     const { missing, outdated } = judgeStore(saved, store, core);
-    // Save `missing` even if the journal already has this value, because an earlier write to the journal may be about
-    // to clear it. Save it together with the id of a new store. If only the id were saved before a crash, the node
-    // would take an empty store for a complete one.
+    // Save which writes may be missing, even if the journal already says so: an unfinished earlier write may still
+    // clear that value. Save it in one record with the id of a new store. If only the id were saved before a crash, the
+    // node would mistake the empty store for a complete one.
     await journal.setAll([
       ...trustFacts({
         ...missing !== "nothing" && { missing },

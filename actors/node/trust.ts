@@ -82,7 +82,7 @@ export function trustFacts({ mayVote, missing, knowsCollected, outdated }: Parti
   return facts;
 }
 
-/** Returns the journal values for a backup: that it may be outdated, and whether the node's data was complete. */
+/** Returns the journal values that mark a backup as possibly outdated, and record whether its data was complete. */
 export function backupFacts(journal: Pick<NodeJournal, "get">): Fact[] {
   return [[WAS_WHOLE, savedTrust(journal).missing === "nothing" ? YES : NO], ...trustFacts(NO_TRUST)];
 }
@@ -157,7 +157,7 @@ export function judgeStore(
 /** Decides how far a running node may rely on its data directory. This also depends on the reports of other members. */
 export class Trust {
   readonly #wasAlone: boolean;
-  /** The members that have accepted this process: they know no start of the node that its journal lacks. */
+  /** The members that found this node's journal up to date: it lists every start of this node that they remember. */
   readonly #confirmedBy = new Set<NodeId>();
   /** The earlier starts of this node that its journal lacked, and is saving now. Each start has a random id. */
   readonly #learning = new Set<string>();

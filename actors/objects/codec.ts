@@ -237,8 +237,8 @@ function readDot(reader: ObjectReader, clock: Clock, actorIndex: number): Dot {
 }
 
 /**
- * Reads the other dots (version names) of a sibling whose write was retried. The list is never empty, and all its dots
- * are greater than `dot`, in ascending order.
+ * Reads the additional ids (dots) of a version that was created more than once, because its write was retried. The list
+ * is never empty. Its ids are in ascending order, and all greater than the version's main id `dot`.
  */
 function readAlso(reader: ObjectReader, clock: Clock, dot: Dot): Dot[] {
   const also: Dot[] = [];

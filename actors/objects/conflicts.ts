@@ -38,8 +38,8 @@ export interface Shown {
   /** The values, sorted by the names (dots) of their versions. */
   readonly values: readonly SiblingValue[];
   /**
-   * When the newest deleted or expired sibling was written. Absent if there is none. If all `values` are older, a
-   * client that expects only one value gets none.
+   * When the newest deleted or expired sibling was written; absent if there is none. If this is later than all
+   * `values`, the key counts as deleted for clients that expect a single value, such as Redis clients.
    */
   readonly goneMs?: number;
 }

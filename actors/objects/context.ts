@@ -99,7 +99,7 @@ function withTally(bytes: Uint8Array, count: number): Seen | null {
   return seen !== null && isTally(tally) ? { ...seen, tally } : null;
 }
 
-/** Decodes `count` clock entries, and the client's own last write if it follows them before the offset `end`. */
+/** Decodes `count` clock entries. If one more entry fits before the offset `end`, it names the client's own write. */
 function seenIn(bytes: Uint8Array, count: number, end: number): Seen | null {
   const dots = (end - COUNT_BYTES) / ENTRY_BYTES;
   if (dots !== count && dots !== count + 1) return null;

@@ -37,7 +37,7 @@ function rounded(digits: bigint, divisor: bigint): bigint {
   return (digits + divisor / 2n) / divisor;
 }
 
-/** Whether a sum has more digits than {@link unitsIn} reads. */
+/** Whether a number has too many digits before the point, so that {@link unitsIn} could not read it back. */
 export function isTooLarge(units: bigint): boolean {
   return units >= LARGEST || units <= -LARGEST;
 }

@@ -73,7 +73,7 @@ export function encodeHash({ low, high }: ObjectHash): Uint8Array {
   return bytes;
 }
 
-/** The last step of Murmur3, after which every bit of the result depends on every bit of the input. */
+/** The last step of the Murmur3 hash. After it, every bit of the result depends on every bit of the input. */
 function mix(bits: number): number {
   let hash = Math.imul(bits ^ (bits >>> 16), 0x85ebca6b);
   hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2ae35);

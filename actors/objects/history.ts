@@ -14,11 +14,11 @@ import { CLOCK_ENTRY_BYTES } from "./layout.ts";
 import { ENTRY_BYTES, NONE } from "./replaced.ts";
 import { hasTally, shortened, tallyEntries } from "./tally.ts";
 
-/** The history of an object is removed only if it has this many entries, because the removal costs a write. */
+/** An object's old metadata is removed only if it has at least this many entries, because removal costs a write. */
 export const LONG = 16;
-/** An object also keeps its history if its values are more than this many times as large as the history. */
+/** Old metadata is not worth removing if the object's values are more than this many times as large as it. */
 const MOST_TIMES = 8;
-/** If an object has this many old clock entries, its history is always removed, because their number is limited. */
+/** This many unused version vector entries are removed even from a large object, as the vector has a maximum length. */
 const MANY_CLOCK_ENTRIES = 128;
 
 /** Whether the object holds nothing but tombstones. */

@@ -57,7 +57,7 @@ export function valueAt(bytes: Uint8Array, at: number, flags: number): number {
   return at;
 }
 
-/** The value of a hex digit. The lower four bits of its ASCII code are 0 to 9 for a number, and 1 to 6 for a letter. */
+/** Converts the hex digit at `at` to 0..15. The low four bits of its ASCII code are 0..9 for 0-9, and 1..6 for a-f. */
 function digitAt(id: string, at: number): number {
   const code = id.charCodeAt(at);
   return (code & 15) + 9 * (code >> 6);

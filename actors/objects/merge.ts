@@ -40,9 +40,9 @@ function sameWrite({ siblings }: StoredObject, { dot, requestId }: Sibling): Sib
 }
 
 /**
- * Combines two siblings that come from the same write. `own` is the clock of the object with `mine`, and `other` that
- * of the object with `theirs`. Returns null if one of the objects knows that the write was replaced: its clock then
- * includes a dot that only the sibling of the other object has.
+ * Combines two copies of one write: `mine`, from an object with the version vector `own`, and `theirs`, from one with
+ * the vector `other`. Returns null if either object knows that the write was replaced. That is the case if its vector
+ * includes a version id (dot) of the other copy that its own copy lacks.
  */
 function combined(mine: Sibling, own: Clock, theirs: Sibling, other: Clock): Sibling | null {
   if (mine.also === undefined && theirs.also === undefined && compareDots(mine.dot, theirs.dot) === 0) {
@@ -63,7 +63,7 @@ function withAllDots(a: Sibling, b: Sibling): Sibling {
   return { ...copyOf(a, b), dot: dot!, ...(also.length > 0 && { also }) };
 }
 
-/** Chooses the sibling whose value is kept: the one with the smaller dot. So all replicas keep the same one. */
+/** Chooses between two copies of a retried write by the smaller version id, so that all replicas keep the same one. */
 function copyOf(a: Sibling, b: Sibling): Sibling {
   const order = compareDots(a.dot, b.dot);
   return order === 0 ? longerCopy(a, b) : order < 0 ? a : b;

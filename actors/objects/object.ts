@@ -60,7 +60,7 @@ import { ageOf, countedVersionOf, hasTally, seenTally, versionOf } from "./tally
 export interface Sibling {
   /** The name of the version. If a retried write got several dots, this is the smallest. */
   readonly dot: Dot;
-  /** The other names of the version, sorted. Present only if its write was retried, and was given several names. */
+  /** More ids of this version, sorted. Only present if its write was retried, and several attempts each got an id. */
   readonly also?: readonly Dot[];
   /** The id of the client write that created the version. */
   readonly requestId: RequestId;
@@ -102,7 +102,7 @@ export interface Write extends Pick<Sibling, "dot" | "requestId" | "crc32c" | "w
   readonly context: Clock;
   /** The writer's own last write to the key. The writer has seen it, although `context` may not include it. */
   readonly own?: Dot | undefined;
-  /** The increments of a counter that the writer had seen. They no longer count after the write. */
+  /** The increments of a counter that the writer had seen. The write resets them: they are not added to its value. */
   readonly tally?: Uint8Array | undefined;
   /** The value, or null to delete the key. The value is not copied. */
   readonly value: Uint8Array | null;
@@ -170,8 +170,8 @@ export function mint(local: StoredObject | null, write: Write): MintOutcome {
   const { clock, siblings, replaced } = local ?? NOTHING;
   const { dot } = write;
   if (local !== null && knows(local, write.requestId)) return { ok: true, applied: false, object: local };
-  // The new version of a counter includes the increments of all versions that it replaces. So it can only replace
-  // versions that this replica holds, even if the client has seen others.
+  // An increment carries the earlier increments over from the versions that it replaces. So it must replace only
+  // versions that this replica holds: the increments of any others would be lost.
   const isCount = write.adds ||
     write.ageMs !== undefined && write.value !== null && siblings.some(hasTally);
   const { context, own }: Pick<Write, "context" | "own"> = isCount ? { context: clock } : write;

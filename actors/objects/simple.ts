@@ -90,7 +90,7 @@ export function replaces(newer: EncodedObject, older: EncodedObject): boolean {
     !isEqual(older, requestAt, newer, newerAt + REQUEST_AT, ID_BYTES);
 }
 
-/** Whether the id at `a` comes before the id at `b`. */
+/** Whether the 16-byte id at offset `a` sorts before the id at offset `b`. */
 function isLess(bytes: Uint8Array, a: number, b: number): boolean {
   let i = 0;
   while (i < ID_BYTES && bytes[a + i] === bytes[b + i]) i++;

@@ -32,7 +32,7 @@ import { ID_BYTES } from "./layout.ts";
 import type { Sibling, Write } from "./object.ts";
 import { decodeTally, encodeTally, type Tally, type TallyEntry } from "./tally_codec.ts";
 
-/** Stands for several actors: the entry with this actor id has the sum of their increments. See {@link addedUp}. */
+/** A reserved writer id. In a counter's list of increments, its entry holds the combined sum of several writers. */
 const ALL: ActorId = "0".repeat(2 * ID_BYTES);
 
 /** The state of a counter, from all its siblings together. */
@@ -109,8 +109,8 @@ function joined(tallies: readonly Tally[]): TallyEntry[] {
 /** Merges two copies of an actor's entry in a list of counter increments. */
 function joinedEntry(a: TallyEntry, b: TallyEntry): TallyEntry {
   const { actor, counter, total } = a.counter >= b.counter ? a : b;
-  // If `seenCounter` is equal, one copy may be a new entry, whose sum began at 0 after the old entry was removed. The
-  // new entry is right. It has the higher `counter`.
+  // Take the copy in which clients have seen more increments. If that is equal, take the newer copy (higher `counter`):
+  // the entry may have been removed and started again at 0, and then the older sums no longer apply.
   const isSeenLater = a.seenCounter - b.seenCounter || a.counter - b.counter;
   const { seenCounter, seenTotal } = isSeenLater >= 0 ? a : b;
   return { actor, counter, total, seenCounter, seenTotal };
@@ -206,9 +206,9 @@ function incremented(counter: Summands, amount: string, { actor, counter: n }: D
 }
 
 /**
- * Returns all increments in `siblings` and `seen`, marked as seen; undefined if there are none. They are stored with a
- * new value or a tombstone, so that they are not added to the new value. They are also part of the context that a
- * client gets when it reads a counter.
+ * Returns the counter increments in `siblings` and `seen`, marked as already seen by a client; undefined if there are
+ * none. A write that sets or deletes the counter stores this list, so that these increments are not added to its value.
+ * A client that reads a counter gets this list in its context.
  */
 export function seenTally(
   siblings: readonly Sibling[],
@@ -228,8 +228,8 @@ function withAllSeen(entry: TallyEntry): TallyEntry {
 }
 
 /**
- * Adds up the increments of all actors in a single entry, {@link ALL}, and marks them as seen in the other entries. The
- * `counter` of the single entry is the time of the newest sibling. Returns null if the sum would be too large.
+ * Moves the increments of all writers of a counter into one entry, {@link ALL}. The other entries stay, but count as 0.
+ * The combined entry uses the time of the newest sibling as its version number. Null if the sum is too large.
  */
 function addedUp({ entries, wallMs }: Counter): readonly TallyEntry[] | null {
   const single = entries.filter(({ actor }) => actor !== ALL);
@@ -268,7 +268,7 @@ export function shortened(sibling: Sibling): Sibling {
   return left.length === 0 ? rest : { ...rest, tally: encodeTally({ changedMs, entries: left }) };
 }
 
-/** Chooses between two copies of a version. If a copy's list of counter increments was shortened, returns the other. */
+/** Of two copies of a counter's version, returns the one whose list of increments has not been compacted yet. */
 export function longerCopy(a: Sibling, b: Sibling): Sibling {
   if (b.tally === undefined) return a;
   if (a.tally === undefined) return b;

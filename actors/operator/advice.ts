@@ -10,7 +10,7 @@ export function run(command: string, address: string, purpose: string): Help {
   return { purpose, command: `denamo ${command} ${at(address)}` };
 }
 
-/** Advises to start the member at `address` again. The advice uses `name` for this member. */
+/** Advises to start the member at `address` again. The text reads "start `name` again". */
 export function startAgain(address: string, name = "it"): Help {
   const purpose = `start ${name} again (if its process hangs, end it first); then check it with`;
   return run("health", address, purpose);

@@ -44,7 +44,7 @@ const OURS: readonly string[] = ["quorum-unmet", "timeout", "unavailable", "over
 export class Health {
   readonly #memory = new Memory();
   #last: { readonly atMs: number; readonly look: Promise<Look> | null } = { atMs: -Infinity, look: null };
-  /** The request counters at the last two checks. The verdict covers all requests since the older check. */
+  /** The request counters at the last two health checks. Health is judged by the requests since the older check. */
   #counts: readonly [Counts, Counts] = [NO_REQUESTS, NO_REQUESTS];
   #failingSince: number | null = null;
 

@@ -1,4 +1,4 @@
-/** Remembers the figures and the news of a cluster, for the dashboard and `denamo watch`. */
+/** Remembers a cluster's recent measurements and events, for the dashboard and `denamo watch`. */
 
 import { messageOf, type Overview, type ReportedProblem, type Sample } from "./overview.ts";
 
@@ -14,7 +14,7 @@ export interface News {
 
 const MOST_NEWS = 500;
 
-/** The figures and the news of a cluster, as two lists that begin with the oldest entry. */
+/** A cluster's recent measurements (such as request rates) and events (such as a join): two lists, oldest first. */
 export class History {
   readonly samples: Sample[] = [];
   readonly news: News[] = [];
@@ -95,7 +95,7 @@ function problems(before: Overview, now: Overview): Found[] {
   return [...begun.map(tell(false)), ...solved.map(tell(true))];
 }
 
-/** Problems that are left out here, because news of the kinds `member` and `membership` already report them. */
+/** These problems create no event of their own, because the events about members and membership already cover them. */
 const KNOWN: readonly string[] = ["member-down", "change-waits"];
 
 /** Returns the problems that only `some` has. Ignores the messages, because they may change while a problem lasts. */

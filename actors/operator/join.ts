@@ -61,7 +61,7 @@ async function joinAlone(self: Operator, known: string, replaces: NodeId | null,
   candidacy.inDoubtWith = known;
   candidacy.replaces = replaces;
   const outcome = await ask(self, ring, known, replaces, planned);
-  // Even if this request is refused, an earlier one may still succeed, because the members may still vote on it.
+  // Even if this request to join is refused, an earlier one may still succeed: the members may still vote on it.
   const isOpen = !outcome.ok &&
     (outcome.code === IN_DOUBT || inDoubtWith !== null && !DECIDES.has(outcome.code));
   if (!isOpen) await settle(self);
@@ -190,7 +190,7 @@ async function ask(
   const { options, context, candidacy: { claim } } = self;
   const { member, directory, others, conflicts, collection, addresses } = options;
   const store = context.ref<ReplicaStoreProtocol>("replica_store");
-  // From here on, the store refuses client writes, because the other members would not know of this data.
+  // Only an empty node can join. So if the store is empty, make it refuse client writes from here on.
   const { holdsData } = await store.ask("fence", { raised: true, ifEmpty: true }, ASK);
   if (holdsData) {
     const { engine } = await store.ask("describe", {}, ASK);
@@ -233,7 +233,7 @@ async function alreadyJoined(
   if (replaces !== null && !isReplacing && !removed.includes(replaces)) {
     return refusal("already-member", "this node is a member already; only an empty one can replace a member");
   }
-  // Perhaps this node can no longer reach the other members. So learn the current address of the member at `known`.
+  // The members' addresses may have changed. So ask the node at `known` for its id, and record its current address.
   await others.identify(known).then((found) => addresses.onIntroduced(found), () => {});
   return { ok: true, epoch, members: addresses.located(members) };
 }

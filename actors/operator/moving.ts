@@ -94,7 +94,7 @@ export async function agree(
   return refusal("no-agreement", "the members did not agree on a new ring in time; try again");
 }
 
-/** Makes `wish` refuse the change if the ring has changed since the change was planned. */
+/** Wraps `wish`, so that a membership change is refused if the ring's epoch is not the one it was planned for. */
 export function asPlanned({ epoch }: Planned, wish: (ring: Ring) => Wish): (ring: Ring) => Wish {
   return (ring) => {
     if (epoch === undefined || epoch === ring.epoch) return wish(ring);

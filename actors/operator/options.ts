@@ -78,7 +78,7 @@ export interface Link {
 
 export type LinksProtocol = { describe: [Record<never, never>, readonly Link[]] };
 
-/** This node's attempts to join a cluster. Meanwhile it admits no nodes, because it may leave its own cluster. */
+/** The state of this node's attempts to join another cluster. During an attempt, no node can join this one. */
 export class Candidacy {
   isAsking = false;
   /** How many nodes this node is admitting. Meanwhile it does not ask to join a cluster. */
@@ -87,7 +87,7 @@ export class Candidacy {
   inDoubtWith: string | null;
   /** The member that this node has asked to replace. Saved on disk. */
   replaces: NodeId | null;
-  /** Decides which node joins the other: see {@link Claim}. Null if this node does not ask its seeds, or holds data. */
+  /** This node's rank when two new nodes ask to join each other. Null if it does not ask its seeds, or holds data. */
   claim: Claim | null = null;
   /** Whether this node has agreed to join another node since it last began to ask its seeds. */
   hasGivenWay = false;
@@ -105,7 +105,7 @@ export class Candidacy {
   }
 }
 
-/** Decides which of two nodes that look for their seeds joins the other: see `seeds.ts`. */
+/** A node's rank when two new nodes ask to join each other. It decides which one founds the cluster (`seeds.ts`). */
 export interface Claim {
   readonly node: NodeId;
   readonly isFirst: boolean;

@@ -8,7 +8,7 @@ import { type Problem, type Severity, worstFirst } from "./verdict.ts";
 
 /** The most members that are asked for one overview. In a larger cluster, the members take turns. */
 const MOST_ASKED = 10;
-/** Older reports are ignored. In a large cluster this limit is higher, because members are asked less often. */
+/** A member's report is ignored if it is older than this. Large clusters allow more, as each member is asked less. */
 const STALE_MS = 20_000;
 
 /** A node's report about itself. When an actor of the node restarts, its counters begin at 0 again. */
@@ -58,7 +58,7 @@ export type MemberOverview = MemberState & {
 /** Partitions that move to the member `to`. `from` is the member that gives them up, if there is one. */
 export type Flow = { readonly from: NodeId | null; readonly to: NodeId; readonly partitions: number };
 
-/** The figures of all members together at one moment. */
+/** Measurements of the whole cluster at one moment, such as its requests per second. */
 export type Sample = {
   /** When the figures were collected, by the wall clock, in milliseconds since the Unix epoch. */
   readonly atMs: number;

@@ -51,7 +51,7 @@ const RECONNECT_MS = 5_000;
 const VOTE_MS = 5_000;
 /** If a member is alive, but hints for it are still not delivered after this time, this is reported. */
 const HINTS_MS = 60_000;
-/** Failures are reported only after 10 recent requests, and only if at least 1 in 10 has failed. */
+/** Failed requests are reported only if there were at least 10 recent requests, and at least 1 in 10 has failed. */
 const FEW_REQUESTS = 10;
 
 export function findProblems(facts: Facts): Finding[] {

@@ -150,7 +150,7 @@ export type PreviewRequest = {
   readonly id: NodeId | null;
   /** The node that joins; null for the node that gets this request. */
   readonly member: Member | null;
-  /** The address of a member that can answer. Null if the node that gets this request is a member. */
+  /** The address of a member to forward this request to. Null if the node that gets the request is a member itself. */
   readonly known: string | null;
 };
 
@@ -175,7 +175,7 @@ export type MovesView = {
   readonly leaving: NodeId | null;
   readonly isGone: boolean;
   readonly copying: number;
-  /** Partitions that have new owners, but whose old owners may not all have the new ring yet. */
+  /** How many partitions were copied to their new owners, and wait until all their owners know the new ring. */
   readonly settling: number;
   /** How many bytes still have to be copied, approximately. */
   readonly bytesLeft: number;

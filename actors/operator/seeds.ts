@@ -155,10 +155,10 @@ export class Seeds {
   }
 }
 
-/** If a refusal has this weight, waiting does not help, so the node logs a warning at once. */
+/** The value of `weightOf` for a seed's refusal that will not end by waiting. The node warns of it at once. */
 const LASTING = 2;
 
-/** How important it is that people learn of a refusal. `status` shows only the most important one. */
+/** Ranks a seed's reason for not admitting this node. `status` shows only the reason with the highest rank. */
 function weightOf({ code }: Refused): number {
   return code === "busy" ? 0 : code === "unreachable" ? 1 : LASTING;
 }

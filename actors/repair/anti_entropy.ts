@@ -71,7 +71,7 @@ export interface AntiEntropyOptions {
 
 /** The pause between two rounds of anti-entropy. It varies at random by up to a quarter. */
 const ROUND_MS = 2_000;
-/** The time between two exchanges of a partition that clients keep changing. */
+/** If clients keep writing to a partition, its owners repair their differences only once in this time. */
 const BUSY_MS = 20_000;
 
 export function antiEntropy(options: AntiEntropyOptions): ActorSpec<AntiEntropyProtocol> {
@@ -98,12 +98,12 @@ interface Pair {
 }
 
 class AntiEntropy {
-  /** Maps the name of each pair to the start of its last successful comparison. */
+  /** For each pair of a partition and another owner: when the last successful comparison with that owner began. */
   readonly #comparedAt = new Map<string, number>();
-  /** Maps the name of each pair to this node's digest in the last round. Absent if the other owner did not answer. */
+  /** For each pair of a partition and another owner: this node's digest in the last round, if that owner answered. */
   readonly #lastDigests = new Map<string, Uint8Array>();
   #ring: Ring | null = null;
-  /** The pairs of each partition that this node shares with other owners in `#ring`. */
+  /** One list for each partition that this node shares in `#ring`. The list has one entry for each other owner. */
   #shared: readonly (readonly Pair[])[] = [];
   readonly #counts = { exchanges: 0, failures: 0, keysRepaired: 0, bytesExchanged: 0 };
 

@@ -169,7 +169,7 @@ Deno.test("anti-entropy: if a partition leaves a node and returns, the node must
   await stop();
 });
 
-Deno.test("anti-entropy: of the latest comparisons with each other owner, the oldest tells when a partition was last complete", async () => {
+Deno.test("anti-entropy: a partition counts as in sync as of its last comparison with the owner that was compared longest ago", async () => {
   const { world, round, whole, stop } = await begin({
     ...PAIRS,
     owners: [[0, 1, 2], [0, 1], [2, 0], [1, 2]],

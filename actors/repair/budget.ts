@@ -65,7 +65,7 @@ export class Budget {
     return new Promise((go) => this.#enqueue({ sizeBytes, go }));
   }
 
-  /** Takes bytes from the budget if that needs no waiting. For work that the node will find again if it is skipped. */
+  /** Takes bytes from the budget, or returns false if that would mean waiting. For work that can be done later. */
   trySpend(sizeBytes: number): boolean {
     this.#tick();
     if (this.#settings.isPaused || this.#purse < 0 || this.#waiting.length > 0) return false;
@@ -151,7 +151,7 @@ export class Budget {
   /** Updates the rate, and the number of bytes that can be transferred now. */
   #tick(): void {
     const now = this.clock.now();
-    // If the last update was long ago, 60 steps are enough: without client requests, they reach the highest rate.
+    // After a long idle time, catch up on at most 60 rate updates: 60 raises are enough to reach the highest rate.
     this.#tickedAt = Math.max(this.#tickedAt, now - 60 * TICK_MS);
     for (; this.#tickedAt + TICK_MS <= now; this.#tickedAt += TICK_MS) {
       const p99Ms = this.#latencies.p99(this.#tickedAt);
@@ -169,7 +169,7 @@ const WINDOW_S = 10;
 const BUCKETS_PER_DOUBLING = 4;
 const LEAST_MS = 1 / 16;
 const BUCKETS = 80;
-/** With fewer requests than this, the slowest 1 % would be a matter of chance. */
+/** The fewest requests from which the 99th percentile of latency is computed. With fewer, it would be unreliable. */
 const FEW = 20;
 
 /** Limits for {@link nextRate}. */

@@ -10,7 +10,7 @@ import { LIMITS } from "../runtime/limits.ts";
 /** A member's report at the start of a round of tombstone collection. */
 export type Report = {
   readonly ring: number;
-  /** Whether the member can take part: its ring and its round numbers are up to date, and its store lacks no data. */
+  /** Whether the member can collect tombstones: it knows the latest ring and collection round, and lacks no data. */
   readonly isWell: boolean;
   readonly announced: number;
   /** A random id of the member's store. It changes at every start and after every loss of data. */
@@ -18,7 +18,7 @@ export type Report = {
   readonly listed: number;
 };
 
-/** A step of a round of tombstone collection. A member refuses the step if its `ring` or `life` has changed. */
+/** A step of a round of tombstone collection. A member refuses it if its ring or its store's id has changed. */
 export interface Step extends Pick<Report, "ring" | "life"> {
   readonly epoch: number;
 }
@@ -53,7 +53,7 @@ export function leaderOf(ring: Ring): NodeId | null {
   return ring.change === null ? ring.members[0]!.id : null;
 }
 
-/** The number of the next round of tombstone collection: higher than all that members have announced. */
+/** The number of the next round of tombstone collection: higher than every round number in the members' reports. */
 export function nextEpoch(reports: Iterable<Report>): number {
   return 1 + Math.max(0, ...Array.from(reports, ({ announced }) => announced));
 }
@@ -63,8 +63,8 @@ export const COLLECTOR_CORE = {
   /** The pause between two rounds of tombstone collection. It varies at random by up to a quarter. */
   everyMs: 60_000,
   /**
-   * How long a round of collection waits before its step `close`. After this time, no message from before the round can
-   * arrive: a request and its retry have reached their deadlines, and a connection on which nothing arrived was closed.
+   * How long a round of tombstone collection waits before stores refuse objects from before the round. By then no older
+   * message can arrive: every request and its retry have timed out, and every stalled connection was closed.
    */
   waitMs: 2 * LIMITS.deadlineMs + 2 * LIMITS.peerSilentMs,
 

@@ -19,7 +19,7 @@
  *    tombstones. It lists the keys whose hashes are the same everywhere and on disk.
  * 2. **announce.** All members announce round E. From now on, E is the stamp of all objects that they read or create.
  * 3. **wait.** The leader waits until all earlier requests and their retries have ended. Otherwise replicas would
- *    refuse them because of their stamp. Or, without the tombstone, they would take a retry for a new write.
+ *    refuse these requests for their old stamp, or, once the tombstone is gone, mistake a retry for a new write.
  * 4. **close.** Every hint store confirms that it has no hints with a lower stamp, and accepts none from now on. If one
  *    has such a hint, the round ends, because the key's owner would refuse this acknowledged write after the next step.
  * 5. **seal.** Every replica store refuses objects with a lower stamp.
@@ -61,14 +61,14 @@ export interface CollectorOptions {
 }
 
 const ASK = { timeoutMs: 5_000 };
-/** The timeout for steps in which each member has to ask other members. */
+/** The timeout for those steps of tombstone collection in which a member must ask other members before it answers. */
 const LONG = { timeoutMs: 20_000 };
 const MOST_LISTED = 16_384;
 
 export function collector(options: CollectorOptions): ActorSpec<CollectorProtocol> {
   return {
     name: "collector",
-    // If another actor does not answer, a reentrant actor does not crash: only the request that needs the answer fails.
+    // With this option, an unanswered request to another actor fails only the waiting handler, not the whole collector.
     reentrant: true,
     start(context) {
       const { core, collection } = options;

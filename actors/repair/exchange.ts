@@ -104,7 +104,7 @@ export interface ExchangeOptions {
 export interface Outcome {
   /** Whether both replicas (with `isOneWay`, only this node's) have everything that either had at the beginning. */
   readonly ok: boolean;
-  /** Like `ok`, but also true if damaged objects were left out. */
+  /** Whether the exchange ran to its end. Unlike `ok`, this is also true if damaged objects were skipped. */
   readonly isThrough: boolean;
   /** For people: why `ok` is false. */
   readonly why: string | null;
@@ -236,7 +236,7 @@ class Exchange {
   async #merge(side: Side, entries: readonly PartitionEntry[], stamp: number): Promise<void> {
     const { placement, pause } = this.options;
     while (true) {
-      // Ask with an empty list first, so that large objects are not sent while the store is busy.
+      // Send an empty list first, to learn whether the store is busy. A busy store would discard the objects.
       for (const some of [[], entries]) {
         const answer: MergeAnswer = await side.ask("treeMerge", { ...placement, entries: some, stamp });
         check(answer !== "refused", "an owner has refused objects");

@@ -42,7 +42,7 @@ async function sidesOf(
   return [mine, theirs];
 }
 
-Deno.test("exchange: after an exchange, both replicas have the merged data of both", async () => {
+Deno.test("anti-entropy: after an exchange, both replicas have the merged data of both", async () => {
   await fc.assert(
     fc.asyncProperty(holdings, async (held) => {
       const [mine, theirs] = await sidesOf(held);
@@ -65,7 +65,7 @@ Deno.test("exchange: after an exchange, both replicas have the merged data of bo
   );
 });
 
-Deno.test("exchange: an interrupted exchange reports failure, and the next one completes it", async () => {
+Deno.test("anti-entropy: an interrupted exchange reports failure, and the next one completes it", async () => {
   const held = Array.from(
     { length: 300 },
     (_, key) => ({ key, at: ["mine", "theirs", "both"][key % 3]!, n: 0 }),
@@ -89,7 +89,7 @@ Deno.test("exchange: an interrupted exchange reports failure, and the next one c
   }
 });
 
-Deno.test("exchange: writes during an exchange are not lost, and the hash trees stay correct", async () => {
+Deno.test("anti-entropy: writes during an exchange are not lost, and the hash trees stay correct", async () => {
   const held = Array.from({ length: 500 }, (_, key) => ({ key, at: key % 50 === 0 ? "mine" : "both", n: 0 }));
   const [mine, theirs] = await sidesOf(held);
   let n = 0;
@@ -112,7 +112,7 @@ Deno.test("exchange: writes during an exchange are not lost, and the hash trees 
   assertEquals(mine.trees.describe().wrong + theirs.trees.describe().wrong, 0);
 });
 
-Deno.test("exchange: to find one different key among 20,000, it sends few messages and reads few records", async () => {
+Deno.test("anti-entropy: one differing key among 20,000 is found with few messages and few reads", async () => {
   const held = Array.from({ length: 20_000 }, (_, key) => ({ key, at: "both", n: 0 }));
   const [mine, theirs] = await sidesOf(held);
   mine.write(P, keyOf(7), objectOf(10, 8));
@@ -130,7 +130,7 @@ Deno.test("exchange: to find one different key among 20,000, it sends few messag
   assert(read < 400 && bytes < 10_000, `${read} records, ${bytes} bytes`);
 });
 
-Deno.test("exchange: it fails if a replica cannot replace its damaged object", async () => {
+Deno.test("anti-entropy: it fails if a replica cannot replace its damaged object", async () => {
   const held = Array.from({ length: 100 }, (_, key) => ({ key, at: "both", n: 0 }));
   const [mine, theirs] = await sidesOf(held);
   await theirs.engine.write([{ partition: P, key: keyOf(5), record: encodeUtf8("rotten") }]);
@@ -168,7 +168,7 @@ const differing = Array.from(
   (_, key) => ({ key, at: key % 2 === 0 ? "mine" : "theirs", n: 0 }),
 );
 
-Deno.test("exchange: if an answer contains only some of the keys, the next request asks for the rest", async () => {
+Deno.test("anti-entropy: if an answer contains only some of the keys, the next request asks for the rest", async () => {
   const [mine, theirs] = await sidesOf(differing);
   const inShortPages = (side: Side) =>
     answering(side, async (kind, body, ask) => {
@@ -183,7 +183,7 @@ Deno.test("exchange: if an answer contains only some of the keys, the next reque
   assertEquals(await contents(mine), await contents(theirs));
 });
 
-Deno.test("exchange: a failed request ends the exchange, and the result gives the reason", async () => {
+Deno.test("anti-entropy: a failed request ends the exchange, and the result gives the reason", async () => {
   const fails = { ok: false };
   const cases: [at: "mine" | "theirs", kind: string, change: object | string, why: string][] = [
     ["mine", "treePieces", fails, "this node's hash tree is not available"],
@@ -220,7 +220,7 @@ async function aWhile(): Promise<void> {
   for (let turn = 0; turn < 100; turn++) await Promise.resolve();
 }
 
-Deno.test("exchange: if a replica is busy, objects are sent to it again after a pause", async () => {
+Deno.test("anti-entropy: if a replica is busy, objects are sent to it again after a pause", async () => {
   const [mine, theirs] = await sidesOf(differing);
   const sent: number[] = [];
   let pauses = 0;
@@ -238,7 +238,7 @@ Deno.test("exchange: if a replica is busy, objects are sent to it again after a 
   assertEquals([sent, pauses], [[0, 0, 0, 20], 2]);
 });
 
-Deno.test("exchange: it leaves out damaged objects, and then does not report success", async () => {
+Deno.test("anti-entropy: it leaves out damaged objects, and then does not report success", async () => {
   const damaged: Answering = async (kind, _, ask) =>
     kind === "treeKeys" ? { ...await ask(), isDamaged: true } : ask();
   for (const at of [0, 1]) {
@@ -249,7 +249,7 @@ Deno.test("exchange: it leaves out damaged objects, and then does not report suc
   }
 });
 
-Deno.test("exchange: a one-way exchange fetches what this replica lacks, and sends nothing to the other one", async () => {
+Deno.test("anti-entropy: a one-way exchange fetches what this replica lacks, and sends nothing to the other one", async () => {
   const twoVersions = [{ key: 90, at: "mine", n: 0 }, { key: 90, at: "theirs", n: 0 }];
   const [mine, theirs] = await sidesOf([...differing, ...twoVersions]);
   const before = await contents(theirs);
@@ -261,7 +261,7 @@ Deno.test("exchange: a one-way exchange fetches what this replica lacks, and sen
   assertEquals(await contents(theirs), before);
 });
 
-Deno.test("exchange: fetched objects are not sent back, and all transferred bytes are charged to the budget", async () => {
+Deno.test("anti-entropy: fetched objects are not sent back, and all transferred bytes are charged to the budget", async () => {
   const [mine, theirs] = await sidesOf([{ key: 1, at: "theirs", n: 0 }, { key: 2, at: "theirs", n: 0 }]);
   const { keys } = await theirs.ask("treeKeys", { partition: P, epoch: 1, after: null, upTo: null });
   const listed = keys.reduce((sum, { key, hash }) => sum + key.length + hash.length, 0);
@@ -287,7 +287,7 @@ function sizeOf(part: unknown): number {
   return Object.values(part).reduce((sum: number, one) => sum + sizeOf(one), 0);
 }
 
-Deno.test("exchange: it requests more hashes only after the budget has allowed the bytes that were transferred so far", async () => {
+Deno.test("anti-entropy: it requests more hashes only after the budget has allowed the bytes that were transferred so far", async () => {
   const held = Array.from({ length: 200 }, (_, key) => ({ key, at: ["mine", "theirs"][key % 2]!, n: 0 }));
   const common = Array.from({ length: 200 }, (_, key) => ({ key: 1_000 + key, at: "both", n: 0 }));
   const [mine, theirs] = await sidesOf([...held, ...common]);
@@ -314,7 +314,7 @@ Deno.test("exchange: it requests more hashes only after the budget has allowed t
   assertEquals([why, bytes], [null, travelled]);
 });
 
-Deno.test("exchange: if one leaf of the hash trees differs, only the keys of this leaf are listed", async () => {
+Deno.test("anti-entropy: if one leaf of the hash trees differs, only the keys of this leaf are listed", async () => {
   const held = Array.from({ length: 500 }, (_, key) => ({ key, at: "both", n: 0 }));
   for (const changed of [0, 99]) { // a key in the first leaf, and one in the last leaf
     const [mine, theirs] = await sidesOf(held);
@@ -330,14 +330,14 @@ Deno.test("exchange: if one leaf of the hash trees differs, only the keys of thi
   }
 });
 
-Deno.test("exchange: an exchange with an empty replica takes few messages", async () => {
+Deno.test("anti-entropy: an exchange with an empty replica takes few messages", async () => {
   const [mine, theirs] = await sidesOf(Array.from({ length: 300 }, (_, key) => ({ key, at: "mine", n: 0 })));
   theirs.onAsk = () => assert(theirs.asked.length < 10, theirs.asked.join());
   assertEquals((await meet(mine, theirs)).why, null);
   assertEquals(await contents(theirs), await contents(mine));
 });
 
-Deno.test("exchange: if two replicas have different versions of a key, both replicas end with both versions", async () => {
+Deno.test("anti-entropy: if two replicas have different versions of a key, both replicas end with both versions", async () => {
   const [mine, theirs] = await sidesOf([{ key: 1, at: "mine", n: 0 }, { key: 1, at: "theirs", n: 0 }]);
   const before = theirs.read(P, keyOf(1))!;
   assert((await meet(mine, theirs)).ok);

@@ -4,7 +4,7 @@
  * It sends the same delete as a client that has read the expired values, so the value of a concurrent write stays. The
  * delete has the write time of the expired value. So the concurrent value counts as newer, and readers who want only
  * the newest value get it. The delete also has the expiry time of the expired value. So if another node increments an
- * expired counter before it receives the delete, the sum has expired, too.
+ * expired counter before it receives the delete, the merged counter still counts as expired.
  */
 
 import type { CoordinatorProtocol, OriginProtocol } from "../coordinator/protocol.ts";

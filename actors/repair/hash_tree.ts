@@ -127,8 +127,8 @@ export class HashTree {
 
   /**
    * Updates the tree with all keys that follow `after` in the store, in order, up to the last of the `entries`. The key
-   * `after` must be the last one of a leaf. If `isEnd` is true, no more keys follow. Corrects digests that were wrong,
-   * and returns their number.
+   * `after` must be the last one of a leaf. If `isEnd` is true, no more keys follow. Corrects the digests that were
+   * wrong, and returns how many it corrected.
    */
   learn(after: Cut, entries: readonly HashedKey[], isEnd: boolean): number {
     let wrong = 0;
@@ -179,7 +179,7 @@ export class HashTree {
     return this.#sum(0, this.#leaves.length);
   }
 
-  /** The digests of the ranges between these boundaries; null if unknown, or if this tree lacks a boundary. */
+  /** The digest of each key range between two `cuts`; null if it is unknown, or if no leaf here ends at a cut. */
   digests(cuts: readonly Cut[]): (Digest | null)[] {
     return cuts.slice(1).map((upTo, i) => this.#sum(this.#beginningAt(cuts[i]!), this.#endingAt(upTo)));
   }
@@ -270,7 +270,7 @@ export class HashTree {
     this.#leaves.splice(index, 1);
   }
 
-  /** Replaces a leaf by others. `isOpen`: the last of them has no boundary at its end, and is joined with the next. */
+  /** Replaces the leaf at `index` by `pieces`. If `isOpen`, the last piece is joined with the leaf that follows it. */
   #replace(index: number, pieces: readonly Leaf[], isOpen = false): void {
     this.#set(this.#leaves[index]!, true, false);
     this.#leaves.splice(index, 1, ...pieces);

@@ -266,7 +266,7 @@ Deno.test("hash tree: a leaf that can be divided is divided only when it has too
   assertEquals([tree.leaves, tree.isSettled, tree.digest()], [11, true, digestOf(...LEAVES)]);
 });
 
-Deno.test("hash tree: a leaf with too many keys is divided only if one of its inner keys can be the end of a leaf", () => {
+Deno.test("hash tree: a leaf with too many keys is split only if it contains a key that qualifies as a leaf boundary", () => {
   const keys = FIRST.length + SECOND.length;
   const tree = new HashTree(true, FEW, keys - 1);
   for (const { key, hash } of [...FIRST, ...SECOND, THIRD[0]!]) tree.change(key, null, hash);

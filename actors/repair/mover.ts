@@ -22,7 +22,7 @@ export type MoverProtocol = {
   drive: [Record<never, never>, void];
 };
 
-/** The simulator looks for this log message. */
+/** Logged after each vote on a step of a membership change. The simulator reads this message to follow the change. */
 export const VOTED = "voted on a membership change";
 
 /** Decisions that a test can replace to plant a bug. */
@@ -62,8 +62,8 @@ export function mover(options: MoverOptions): ActorSpec<MoverProtocol> {
 type Context = ActorContext<MoverProtocol>;
 
 /**
- * Proposes the next step, if this is the task of this node. Returns whether a change is under way. `votes.outbid`: the
- * higher ballot because of which the last proposal failed.
+ * Proposes the next step of a membership change, if this node is the first live member. Returns whether a change is
+ * under way. `votes.outbid` is the competing ballot that beat this node's last proposal.
  */
 async function drive(
   context: Context,

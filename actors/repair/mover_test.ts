@@ -130,7 +130,7 @@ async function begin(given: Partial<World>, node = A, core = MOVER_CORE) {
   };
 }
 
-Deno.test("mover: a partition changes its owner as soon as the new owner has a complete copy", async () => {
+Deno.test("partition mover: a partition changes its owner as soon as the new owner has a complete copy", async () => {
   const { world, pass, stop } = await begin({ ring: COPYING });
   assertEquals(await pass(), 4, "nobody has a copy");
   world.ready = [0];
@@ -139,7 +139,7 @@ Deno.test("mover: a partition changes its owner as soon as the new owner has a c
   await stop();
 });
 
-Deno.test("mover: the first member that is alive carries out the membership change", async () => {
+Deno.test("partition mover: the first member that is alive carries out the membership change", async () => {
   const first = await begin({ ring: COPYING, ready: [0], alive: [A, B] }, B);
   assertEquals(await first.pass(), 4);
   first.world.alive = [B, C];
@@ -151,13 +151,13 @@ Deno.test("mover: the first member that is alive carries out the membership chan
   await gone.stop();
 });
 
-Deno.test("mover: a membership change does not wait for a stopped member that has no part in it", async () => {
+Deno.test("partition mover: a membership change does not wait for a stopped member that is not involved", async () => {
   const { pass, stop } = await begin({ ring: COPYING, ready: [0], alive: [A, B], stopped: [C] });
   assertEquals(await pass(20_000), 6);
   await stop();
 });
 
-Deno.test("mover: a leaving member is removed once it has no partitions and no hints, and accepts no new hints", async () => {
+Deno.test("partition mover: a leaving member is removed once it has no partitions and no hints, and accepts no new hints", async () => {
   const ring = changing({ leaving: C });
   const { world, pass, stop } = await begin({ ring, partitions: [0], hints: { count: 1, epoch: 3 } });
   assertEquals(await pass(), 4);
@@ -173,14 +173,14 @@ Deno.test("mover: a leaving member is removed once it has no partitions and no h
   await stop();
 });
 
-Deno.test("mover: if its proposal loses to a higher ballot, it proposes again with an even higher one", async () => {
+Deno.test("partition mover: if its proposal loses to a higher ballot, it retries with a still higher one", async () => {
   const { pass, rounds, stop } = await begin({ ring: COPYING, ready: [0], promised: 9 });
   assertEquals(await pass(), 6);
   assertEquals([rounds[0], rounds.find((round) => round > 9)], [1, 10]);
   await stop();
 });
 
-Deno.test("mover: it checks the ring more often during a change, and continues after the gossiper has crashed", async () => {
+Deno.test("partition mover: it checks the ring more often during a change, and continues after the gossiper has crashed", async () => {
   const { world, pass, asked, stop } = await begin({});
   const looks = async () => {
     const before = asked();
@@ -199,7 +199,7 @@ Deno.test("mover: it checks the ring more often during a change, and continues a
   await stop();
 });
 
-Deno.test("mover: a bug in its code crashes it, and is not mistaken for a member that does not answer", async () => {
+Deno.test("partition mover: a bug in its code crashes it, and is not mistaken for a silent member", async () => {
   const driverOf = () => {
     throw new TypeError("the test says so");
   };

@@ -130,8 +130,8 @@ class Refill {
       ...between(this.context, owner, budget),
     });
     this.fetchedBytes += bytes;
-    // Also true if damaged records of the owner were left out. Otherwise two owners with one damaged record each would
-    // wait for each other for ever.
+    // The fetch succeeds even if it skipped records that are damaged at the other owner. Otherwise two owners with one
+    // damaged record each could never finish fetching from each other.
     return isThrough;
   }
 }
@@ -147,7 +147,7 @@ export function fateOf(
 ): "wait" | "rebuild" | "merge" {
   const known = standings.filter((one) => one !== undefined);
   if (known.length < standings.length) return "wait";
-  // No other copy can be fetched, or no tombstone was ever collected, so that no deleted value can come back.
+  // Keep the copy if there is no other one, or if no tombstone was ever removed: then it cannot undo a delete.
   if (known.length === 0 || Math.max(sealed, ...known.map((one) => one.sealed)) === 0) return "merge";
   const isLossy = known.some(({ isSerious, incomplete }) => isSerious && incomplete.includes(partition));
   return isLossy ? "merge" : "rebuild";
@@ -155,8 +155,8 @@ export function fateOf(
 
 /**
  * Asks the other owners about each partition whose copy may be outdated, and decides what happens to the copy. If all
- * of them answer, the store also rewrites its damaged files. This can make more copies outdated. They accept no writes
- * until a later call of this function has decided what happens to them.
+ * of them answer, the store also rewrites its damaged files. This can mark more partitions as outdated. Those
+ * partitions accept no writes until a later call of this function has decided whether to merge or drop their copies.
  */
 export async function resolveOutdated(
   context: Pick<ActorContext<Protocol>, "ref">,

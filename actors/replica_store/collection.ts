@@ -29,7 +29,7 @@ export interface Said extends Epochs {
   readonly isSure: boolean;
 }
 
-/** How well a node knows the rounds of tombstone collection. `new`: it just joined. `doubted`: it may lack some. */
+/** Whether a node knows the latest tombstone collection round. A `new` member or a `doubted` one may not know it. */
 export type Trust = "sure" | "new" | "doubted";
 
 export interface CollectionOptions {
@@ -43,7 +43,7 @@ export interface CollectionOptions {
 /** The round numbers in a cluster that has never collected a tombstone. */
 export const NO_EPOCHS: Epochs = { announced: 0, closed: 0, sealed: 0 };
 
-/** Whether an object may be older than a collected tombstone. `stamp`: the round that its sender had announced. */
+/** Whether an object may bring back a deleted value: it was read in a tombstone collection round before `sealed`. */
 export function isStale(stamp: number, sealed: number): boolean {
   return stamp < sealed;
 }
@@ -101,9 +101,9 @@ export class Collection {
   }
 
   /**
-   * Raises this node's round numbers if a member reports higher ones. A round is closed only after all members have
-   * announced it, and sealed only after all members have closed it. So if this node does not know such a round, it was
-   * not a member then, or has lost its round numbers since. In both cases it holds no objects from before the round.
+   * Raises this node's round numbers of tombstone collection if a member reports higher ones. A round moves on to its
+   * next step (announced, closed, sealed) only after all members have taken the previous one. So a node that missed a
+   * step was not a member then, or has lost its state since. Either way, it holds no objects from before the round.
    */
   hear(from: NodeId, said: Said): void {
     if (this.#trust !== "sure") this.#learn(from, said);
@@ -131,7 +131,7 @@ export class Collection {
     this.#heard.clear();
   }
 
-  /** Sets this node's round numbers once a member that surely knows them, or every other member, has reported them. */
+  /** Adopts the others' tombstone collection rounds, once all of them or one that is up to date have reported. */
   #learn(from: NodeId, said: Said): void {
     this.#heard.set(from, said);
     const others = this.options.members().filter((id) => id !== this.options.node);

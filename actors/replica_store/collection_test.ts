@@ -90,7 +90,7 @@ Deno.test("tombstone collection: a node that is the only member need not ask oth
   assertEquals([IDS.slice(0, 1), IDS.slice(1), IDS].map(isSureAmong), [true, false, false]);
 });
 
-Deno.test("tombstone collection: a node believes other members that a round of collection has ended, but not that one has begun", () => {
+Deno.test("tombstone collection: a node catches up with a round that other members have finished, but not with one that they only announce", () => {
   const saved: Said[] = [];
   const one = collectionOf("sure", { announced: 3, closed: 3, sealed: 3 }, saved);
   one.hear(IDS[1]!, { announced: 5, closed: 3, sealed: 3, isSure: true });

@@ -13,7 +13,7 @@ import type { OpenSpan } from "../runtime/tracing.ts";
 import type { WriteAnswer } from "./protocol.ts";
 import type { EncodedObject, NodeId } from "../objects/ids.ts";
 
-/** The coordinator that gets an answer when a write is durable. If `ticket` is 0, no answer is sent. */
+/** The coordinator to answer when a write is durable, and its request number (`ticket`); 0 if it needs no answer. */
 export interface Waiter {
   readonly ticket: number;
   readonly from: NodeId;

@@ -62,7 +62,7 @@ export class IncompletePartitions {
     return { ring: this.ring, losses };
   }
 
-  /** Whether the partition has lost no more data since it got this loss id. */
+  /** Whether `lossId` still names the partition's latest loss of data. If not, a refill must start again. */
   isLatest(partition: number, lossId: string): boolean {
     return this.#losses.get(partition)?.lossId === lossId;
   }

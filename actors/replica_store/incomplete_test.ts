@@ -67,11 +67,11 @@ function repairsNothingElse(newLossId: () => string): void {
   }));
 }
 
-Deno.test("incomplete partitions: when lost data has been fetched, data that was lost later still counts as missing", () => {
+Deno.test("incomplete partitions: recovering from one loss of data does not mark a later loss as recovered", () => {
   repairsNothingElse(counting());
 });
 
-Deno.test("incomplete partitions: planted bug: all losses have the same id, so fetching one counts for all of them", () => {
+Deno.test("incomplete partitions: planted bug: all data losses share one id, so one recovery clears them all", () => {
   assertThrows(() => repairsNothingElse(() => "the same"));
 });
 
@@ -165,7 +165,7 @@ Deno.test("incomplete partitions: the store is told when the last incomplete par
   assertEquals(wholesAfter, [0, 1]);
 });
 
-Deno.test("incomplete partitions: after a loss of data, a node does not count in reads, even if a ring change makes it copy the partition", async () => {
+Deno.test("incomplete partitions: a copy that has lost data does not count towards R, even while a ring change has it copied again", async () => {
   const state = incomplete(counting());
   const has = () => [0, 1, 2].map((partition) => state.has(partition));
   await state.lose(0);

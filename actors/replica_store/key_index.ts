@@ -67,7 +67,7 @@ export class KeyIndex {
     this.trees.forget(partition);
   }
 
-  /** If a partition had more keys to clean up than can be remembered, looks for the rest of them. */
+  /** Reads a partition again if it had more keys to clean up than fit in memory, and the known ones are all done. */
   surveyExhausted(): void {
     for (const known of [this.tombstones, this.histories]) {
       const partition = known.takeExhausted();

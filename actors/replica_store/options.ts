@@ -38,7 +38,7 @@ export interface OpenedStore {
   readonly engine: Engine;
   /** Whether acknowledged writes may be missing, for example because a file was damaged. */
   readonly lossy: boolean;
-  /** Whether even old acknowledged writes may be missing, and not only the last ones before a crash. */
+  /** Whether the loss may include old acknowledged writes, and not only the last ones before a crash. */
   readonly isSerious: boolean;
   /** Partitions whose copies may be outdated (`outdated.ts`). */
   readonly suspects: readonly number[];

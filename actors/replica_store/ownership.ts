@@ -19,7 +19,7 @@ export function mayDrop(ring: Ring, partition: number, node: NodeId): boolean {
 }
 
 export class Ownership {
-  /** Partitions that the node must copy from other nodes before their new owners can serve reads. */
+  /** Partitions that are moving, and that this node must copy from their old owners before the move can finish. */
   awaited: ReadonlySet<number> = new Set();
   /** Partitions that the node will own but does not own yet. */
   incoming: ReadonlySet<number> = new Set();

@@ -163,8 +163,8 @@ export class Partitions {
   }
 
   /**
-   * Drops the partitions that no longer belong to this node. Their new owners have all acknowledged writes
-   * (`moves.ts`). But the store may lose versions that it created and no other node has, so it takes a new actor id.
+   * Drops the partitions that no longer belong to this node. All acknowledged writes have reached the new owners
+   * (`moves.ts`). Unacknowledged versions may be lost, so the store takes a new id for version vectors (actor id).
    */
   dropOthers(): void {
     const { engine, dots, log } = this.objects;
@@ -290,7 +290,7 @@ export class Partitions {
     });
   }
 
-  /** Gives the store a new id, because it may lack acknowledged writes. This ends the round of tombstone collection. */
+  /** Records a loss of data by changing a random id. Tombstone collection notices the change, and aborts its round. */
   #onLoss(): void {
     this.#life = this.#newId();
     this.#isSerious = true;

@@ -22,7 +22,7 @@ export interface Placement {
   readonly epoch: number;
 }
 
-/** A message with objects. `stamp`: the number of the tombstone collection round when they were read or created. */
+/** A message with objects. `stamp`: the tombstone collection round in which the sender read or created them. */
 export interface Stamped {
   readonly stamp: number;
 }
@@ -181,7 +181,7 @@ export interface Losses {
 /** A partition to fetch from other owners, because data may be missing or the ring changes. */
 export interface Loss {
   readonly partition: number;
-  /** The id of the latest loss of data: see `incomplete.ts`. */
+  /** A random id that changes whenever the partition loses more data. It shows whether a refill must start again. */
   readonly lossId: string;
   /** The epoch (version of the ring) in which the partition got its current owners. */
   readonly since: number;

@@ -13,8 +13,8 @@ import type { EncodedObject } from "../objects/ids.ts";
 export type RecordTrouble = "unreadable" | "unavailable";
 
 /**
- * Returned instead of a record whose checksum is wrong. The coordinator cannot decode it, and so replaces the record by
- * the object of another replica.
+ * Empty bytes that are returned for a record whose checksum is wrong. The coordinator fails to decode them, and so
+ * repairs this replica with the object from another one.
  */
 const DAMAGED: EncodedObject = new Uint8Array(0);
 

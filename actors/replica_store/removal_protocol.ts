@@ -30,7 +30,7 @@ export const NO_HASHES: Hashes = { ok: false, hashes: [] };
 
 /** How reliable the data of a store is. */
 export interface Standing {
-  /** Whether even old acknowledged writes may be missing, and not only the last ones before a crash. */
+  /** Whether the store may have lost old acknowledged writes, and not only the last ones before a crash. */
   readonly isSerious: boolean;
   /** The partitions that this store has to fetch from other owners. */
   readonly incomplete: readonly number[];

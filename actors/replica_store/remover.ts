@@ -50,7 +50,10 @@ export class Remover {
     });
   }
 
-  /** Makes the objects under these keys durable, and returns their hashes: null for objects with nothing to remove. */
+  /**
+   * Returns the hashes of the objects under these keys, as soon as the objects are durable. A hash is null unless the
+   * object can be cleaned up: it has only tombstones, or a long list of earlier writes.
+   */
   async hashes(placement: Placement, keys: readonly Uint8Array[]): Promise<Hashes> {
     const { objects, partitions } = this.parts;
     if (!partitions.isSound(placement) || objects.isClosed) return NO_HASHES;

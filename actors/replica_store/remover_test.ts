@@ -67,7 +67,7 @@ async function open(
   return { remover, engine, records, tombstones, histories, told };
 }
 
-Deno.test("remover: it lists a limited number of tombstones, and only of partitions whose first owner is this node", async () => {
+Deno.test("tombstone remover: it lists a limited number of tombstones, and only of partitions whose first owner is this node", async () => {
   const { remover, tombstones } = await open({}, { positionIn: (partition) => partition === 2 ? 1 : 0 });
   const [a, b] = [Uint8Array.of(1), Uint8Array.of(2)];
   for (const partition of [1, 2, 3, 4]) {
@@ -76,14 +76,14 @@ Deno.test("remover: it lists a limited number of tombstones, and only of partiti
   assertEquals(remover.list(3), [{ partition: 1, keys: [a, b] }, { partition: 3, keys: [a] }]);
 });
 
-Deno.test("remover: it returns hashes for tombstones and null for all other keys, and reports damage", async () => {
+Deno.test("tombstone remover: it returns hashes for tombstones, null for other keys, and reports damage", async () => {
   const { remover, told } = await open({ a: TOMBSTONE, b: objectOf("v"), c: GARBAGE, e: TOMBSTONE });
   const hashes = [removableOf("a").hash, null, null, null, removableOf("e").hash];
   assertEquals(await remover.hashes(HERE, ["a", "b", "c", "d", "e"].map(encodeUtf8)), { ok: true, hashes });
   assertEquals(told, ["partition 0 is damaged"]);
 });
 
-Deno.test("remover: if it finds damage, it answers only after the damage has been recorded", async () => {
+Deno.test("tombstone remover: if it finds damage, it answers only after the damage has been recorded", async () => {
   const { promise, resolve } = Promise.withResolvers<boolean>();
   const { remover } = await open({ a: GARBAGE }, { onDamaged: () => promise });
   let isTold = false;
@@ -94,7 +94,7 @@ Deno.test("remover: if it finds damage, it answers only after the damage has bee
   assert(await telling);
 });
 
-Deno.test("remover: it returns the hashes of tombstones only if these are durable and the copy is not damaged", async () => {
+Deno.test("tombstone remover: it returns the hashes of tombstones only if these are durable and the copy is not damaged", async () => {
   type Given = { engine: Engine; records: Records; copy: { isSound: boolean } };
   const troubles: Readonly<Record<string, (given: Given) => unknown>> = {
     "the disk fails": ({ engine }) =>
@@ -111,7 +111,7 @@ Deno.test("remover: it returns the hashes of tombstones only if these are durabl
   }
 });
 
-Deno.test("remover: it removes exactly those tombstones that still have the hash on which all owners agreed", async () => {
+Deno.test("tombstone remover: it removes exactly those tombstones that still have the hash on which all owners agreed", async () => {
   const held = { a: TOMBSTONE, b: TOMBSTONE, c: NEWER, d: objectOf("v") };
   const { remover, engine, tombstones, told } = await open(held);
   const asked = { ...HERE, keys: ["a", "b", "c", "d", "e"].map(removableOf) };
@@ -137,7 +137,7 @@ function overwritten(times: number): StoredObject {
   return object!;
 }
 
-Deno.test("remover: it removes the long history of an overwritten key, and keeps the value", async () => {
+Deno.test("tombstone remover: it removes the long history of an overwritten key, and keeps the value", async () => {
   const [long, short] = [overwritten(17), overwritten(3)];
   const { remover, engine, histories, told } = await open({ a: encodeObject(long), b: encodeObject(short) });
   const [a, b] = ["a", "b"].map(encodeUtf8) as [Uint8Array, Uint8Array];
@@ -151,13 +151,13 @@ Deno.test("remover: it removes the long history of an overwritten key, and keeps
   assertEquals(await remover.remove({ ...HERE, keys: [{ key: a, hash }] }), { removed: 0 });
 });
 
-Deno.test("remover: it removes nothing from a copy that may be incomplete or outdated", async () => {
+Deno.test("tombstone remover: it removes nothing from a copy that may be incomplete or outdated", async () => {
   const { remover, engine } = await open({ a: TOMBSTONE }, { isSound: () => false });
   assertEquals(await remover.remove({ ...HERE, keys: [removableOf("a")] }), { removed: 0 });
   assertEquals(engine.get(0, encodeUtf8("a")), TOMBSTONE);
 });
 
-Deno.test("remover: a damaged record is removed only after its loss has been recorded", async () => {
+Deno.test("tombstone remover: a damaged record is removed only after its loss has been recorded", async () => {
   for (const isRemembered of [true, false]) {
     const onDamaged = () => Promise.resolve(isRemembered);
     const { remover, engine, told } = await open({ a: GARBAGE }, { onDamaged });

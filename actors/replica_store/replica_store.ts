@@ -274,8 +274,8 @@ class ReplicaStore {
     const refusal = this.#misplaced(body) ??
       (core.isStale(body.stamp, collection.sealed) ? { code: "collected" } : null) ??
       (this.#partitions.isBarred(body.partition) ? { code: "unavailable" } : null);
-    // A simple object (`simple.ts`) need not be decoded, unless its version vector contains a version with this store's
-    // own actor id that the store never created.
+    // Skip decoding an object with a single plain value (`simple.ts`). But decode it if it names a version of this
+    // store that the store never created: then the store must take a new id.
     const isSimple = refusal === null && core.isSimple(body.object) &&
       counterIn(body.object, objects.dots.actorId) <= objects.dots.issued;
     const incoming = isSimple ? null : objects.accept(body, refusal);

@@ -89,7 +89,7 @@ Deno.test("replica store: after the deadline, a read gets no answer and a write 
   await store.stop();
 });
 
-Deno.test("replica store: if a write is stored, but the engine refuses to store it again, the client learns that it may have happened", async () => {
+Deno.test("replica store: if a write is already stored and its retry hits a full disk, the error says that the write may have happened", async () => {
   const stage = await storeStage();
   const full = new EngineError("full", "full: no space");
   await stage.write(objectOf("v", REQUEST), 1);

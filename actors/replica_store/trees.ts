@@ -43,7 +43,7 @@ import {
 /** How many keys of a partition are read at a time to build its hash tree. `SLICE_BYTES` limits their size. */
 const SLICE_ENTRIES = 256;
 const SLICE_BYTES = 128 * 1024;
-/** The assumed number of keys in a range whose digest is not known. */
+/** How many keys to expect in a key range if the hash tree does not know their number yet. */
 const UNKNOWN_ENTRIES = 4 * LEAF_KEYS;
 /** The approximate limit for the objects in one answer, and for the records that are read to list one page of keys. */
 const PAGE_BYTES = 512 * 1024;
@@ -233,7 +233,7 @@ export class Trees {
     this.parts.objects.log.error(message, { partition });
   }
 
-  /** Reads and hashes records; null if that fails. `isMet`: they were checked before, and are only hashed now. */
+  /** Reads and hashes records; null if that fails. With `isMet`, skips decoding and indexing them: that was done. */
   async #read(partition: number, after: Cut, limits: Limits, isMet = false): Promise<Slice | null> {
     const { core, objects } = this.parts;
     if (objects.isClosed) return null;
@@ -244,8 +244,8 @@ export class Trees {
     };
     try {
       const scanned = objects.engine.scan({ partition, ...(after && { after }), ...limits, onDamaged });
-      // Do not await a plain value: even that lets other messages run, and a write could come between reading the
-      // records and updating the tree.
+      // Await only if the engine returned a promise. Any `await` lets other messages run, so a write could come between
+      // reading the records and updating the tree.
       const page = scanned instanceof Promise ? await scanned : scanned;
       const keys: HashedKey[] = [];
       for (const { key, record } of page.entries) {

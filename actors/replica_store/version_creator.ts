@@ -144,7 +144,7 @@ export class VersionCreator {
       return this.#refuse(body, refusal, "the local store takes no writes now", applied);
     }
     if (applied && !adds) this.overwritten += unseen(conflicts, seen, held);
-    // If `applied` is false, this is a retry that replaced nothing. So the client has seen only what its context says.
+    // A repeated write (`applied` is false) replaced nothing now, so build the client's new context on the one it sent.
     const newSeen = seenAfter(object, applied ? seen : given, requestId);
     store.answerMint(ticket, { ok: true, object: record, stamp: storage.stamp(), seen: newSeen });
   }

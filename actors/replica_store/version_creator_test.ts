@@ -140,7 +140,7 @@ Deno.test("version creator: a write that is already stored is acknowledged, and 
   assertEquals(answer.ok || answer.definite, false, "it may be on the disk");
 });
 
-Deno.test("version creator: the context of a repeated write with `replace` covers no later writes", async () => {
+Deno.test("version creator: a retried overwrite returns a context that does not cover later writes", async () => {
   const requestId = "01".repeat(16);
   const { written: [both] } = await mintAt(objectOf("held", requestId));
   const { answer } = await mintAt(encodeObject(both!), { requestId, replace: true });

@@ -140,7 +140,7 @@ export class CoordinatorClient {
     this.#tickets.sweep(this.context.environment.clock.now());
   }
 
-  /** Give a new request its number (ticket). */
+  /** Registers a new request, and returns the number (ticket) by which the coordinator's answer will refer to it. */
   #open(deadline: number, isWrite: boolean, done: Done<never>): number {
     const waiter = { answer: (_: unknown, outcome: GetOutcome | PutOutcome) => done(outcome as never) };
     return this.#tickets.open({ waiter, number: 0, deadline, sizeBytes: 0, isWrite });

@@ -22,10 +22,10 @@ export type Done<T> = (outcome: T) => void;
 interface Turn<T> {
   readonly key: Uint8Array;
   send: (done: Done<T>) => void;
-  /** Whether a later request may be sent instead of this one. */
+  /** Whether a later request for the key may replace this waiting one. Both callers then get the later outcome. */
   mayBeJoined: boolean;
   readonly callers: Done<T>[];
-  /** The request that waits for this one. */
+  /** The next request for the same key. It is sent when this one has ended. */
   next: Turn<T> | null;
 }
 
@@ -70,7 +70,7 @@ export class JoinedRequests<T> {
     turn.mayBeJoined = false;
     turn.send((outcome) => {
       const { next, callers } = turn;
-      // A microtask keeps the stack small if many waiting requests fail at once.
+      // Start the next request in a microtask: a direct call would recurse deeply if many requests fail at once.
       if (next !== null) queueMicrotask(() => this.#begin(hash, next));
       else this.#forget(hash, turn);
       for (const done of callers) done(outcome);

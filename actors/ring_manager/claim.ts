@@ -101,7 +101,7 @@ function shareOut(
   const { members, partitions } = input;
   const counts = new Array<number>(members.length).fill(0);
   const totals = new Array<number>(zones.length).fill(0);
-  // How many copies are left after each zone has got its minimum (`least`) of every partition.
+  // How many partition copies remain to be assigned once each zone has its minimum number of owners (`least`).
   let spare = partitions * (copies - spread.reduce((sum, { least }) => sum + least, 0));
   for (let left = partitions * copies; left > 0; left--) {
     let best = -1;
@@ -184,7 +184,8 @@ function assign(input: ClaimInput, copies: number, zones: readonly number[][], s
     firstPartition + stride * partitions,
     2 * members.length + partitions * (1 + 2 * zones.length + members.length),
   );
-  // Exceeding a minimum (`least`) by one costs more than moving all copies. So every minimum is reached first.
+  // The cost of each copy that a member or zone gets above its minimum (`least`). It is higher than the cost of moving
+  // all copies, so the cheapest flow fills every minimum first.
   const above = 1 + partitions * copies;
   const between = (from: number, to: number, { least, most }: Range) => {
     if (least > 0) flow.arc(from, to, least, 0);

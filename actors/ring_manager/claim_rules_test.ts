@@ -30,7 +30,7 @@ function countsOf({ members, owners }: Ownership): number[] {
   return members.map((_, member) => owners.filter((list) => list.includes(member)).length);
 }
 
-Deno.test("claim: members own partitions in proportion to their weights, as far as the zones allow", () => {
+Deno.test("placement: members own partitions in proportion to their weights, as far as the zones allow", () => {
   const cases: [members: string, partitions: number, n: number, counts: number[]][] = [
     ["x1 x1 x1", 6, 2, [4, 4, 4]],
     ["x1 x1 x1", 5, 3, [5, 5, 5]],
@@ -54,7 +54,7 @@ Deno.test("claim: members own partitions in proportion to their weights, as far 
   }
 });
 
-Deno.test("claim: copies of a partition are spread evenly over the zones, and partitions evenly within each zone", () => {
+Deno.test("placement: copies of a partition are spread evenly over the zones, and partitions evenly within each zone", () => {
   const isEven = (counts: number[]) => Math.max(...counts) - Math.min(...counts) <= 1;
   const cases: [members: string, n: number][] = [
     ["x1 x1 x1 y1", 2],
@@ -75,7 +75,7 @@ Deno.test("claim: copies of a partition are spread evenly over the zones, and pa
   }
 });
 
-Deno.test("claim: no more copies move than the change needs", () => {
+Deno.test("placement: no more copies move than the change needs", () => {
   const cases: [before: string, n: number, after: string, n: number, moves: number][] = [
     ["x1 x1 x1", 2, "x1 x1 x1", 2, 0],
     ["x1 x1 x1", 2, "x1 x1 x1 x1", 2, 6],
@@ -93,7 +93,7 @@ Deno.test("claim: no more copies move than the change needs", () => {
   }
 });
 
-Deno.test("claim: if two of three partitions belong to one member and one to the other, nothing needs to move", () => {
+Deno.test("placement: nothing moves if one member owns two of three partitions and the other owns one", () => {
   for (const words of ["x1 x1", "x1 y1"]) {
     for (let bits = 0; bits < 8; bits++) {
       const owners = [0, 1, 2].map((partition) => [bits >> partition & 1]);
@@ -108,13 +108,13 @@ Deno.test("claim: if two of three partitions belong to one member and one to the
   }
 });
 
-Deno.test("claim: each copy that a member did not have before counts as a move", () => {
+Deno.test("placement: each copy that a member did not have before counts as a move", () => {
   const [a, b, c] = membersOf("x1 x1 x1") as [Member, Member, Member];
   const before = { members: [a, b], owners: [[0], [0, 1]] };
   assertEquals(movesBetween(before, { members: [b, c], owners: [[0, 1], [0, 1]] }).length, 3);
 });
 
-Deno.test("claim: all members are the first owner about equally often, and a join keeps the order of the other owners", () => {
+Deno.test("placement: all members are the first owner about equally often, and a join keeps the order of the other owners", () => {
   const before = claimed("x1 x1 x1", 60, 3);
   const firsts = [0, 1, 2].map((member) => before.owners.filter(([first]) => first === member).length);
   assert(Math.min(...firsts) > 10, `${firsts}`);
@@ -125,6 +125,6 @@ Deno.test("claim: all members are the first owner about equally often, and a joi
   });
 });
 
-Deno.test("claim: without members, it throws an error", () => {
+Deno.test("placement: without members, it throws an error", () => {
   assertThrows(() => claim({ members: [], partitions: 1, n: 1 }), RangeError, "no members");
 });

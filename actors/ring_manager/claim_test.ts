@@ -171,7 +171,7 @@ function fault(input: ClaimInput, owners: readonly (readonly number[])[]): strin
   return unsound(input, owners) ?? (canImprove(input, owners) ? "can be improved" : null);
 }
 
-Deno.test("claim: it spreads partitions as evenly as an exhaustive search, and moves as few copies", () => {
+Deno.test("placement: it spreads partitions as evenly as an exhaustive search, and moves as few copies", () => {
   fc.assert(
     fc.property(inputs(4, 4, 4), (input) => {
       const owners = claim(input);
@@ -185,7 +185,7 @@ Deno.test("claim: it spreads partitions as evenly as an exhaustive search, and m
   );
 });
 
-Deno.test("claim: no better assignment exists, with up to 256 partitions, 20 members, 5 replicas and 5 zones", () => {
+Deno.test("placement: the result is optimal for up to 256 partitions, 20 members, 5 replicas and 5 zones", () => {
   fc.assert(fc.property(inputs(40, 12, 5), (input) => assertEquals(fault(input, claim(input)), null)), {
     numRuns: 150,
   });
@@ -194,7 +194,7 @@ Deno.test("claim: no better assignment exists, with up to 256 partitions, 20 mem
   });
 });
 
-Deno.test("claim: after a join, a departure or a new weight, no better assignment of the partitions exists", () => {
+Deno.test("placement: after a join, a departure or a new weight, no better assignment of the partitions exists", () => {
   for (const zones of [1, 3, 5, 20]) {
     const all = membersOf(Array.from({ length: 21 }, (_, i) => [i % zones, 1] as const));
     const before = all.slice(1);
@@ -207,7 +207,7 @@ Deno.test("claim: after a join, a departure or a new weight, no better assignmen
   }
 });
 
-Deno.test("claim: with equal weights, members differ by at most one partition if the zones allow it", () => {
+Deno.test("placement: with equal weights, members differ by at most one partition if the zones allow it", () => {
   fc.assert(
     fc.property(
       fc.integer({ min: 1, max: 256 }),
@@ -223,7 +223,7 @@ Deno.test("claim: with equal weights, members differ by at most one partition if
   );
 });
 
-Deno.test("claim: the same input always gives the same owners, whatever the order of the previous owners is", () => {
+Deno.test("placement: the same input gives the same owners, whatever the order of the previous owners", () => {
   fc.assert(fc.property(inputs(64, 12, 5), (input) => {
     const owners = claim(input);
     assertEquals(claim(input), owners);
@@ -234,7 +234,7 @@ Deno.test("claim: the same input always gives the same owners, whatever the orde
   }));
 });
 
-Deno.test("claim: if nothing changes, no partition moves", () => {
+Deno.test("placement: if nothing changes, no partition moves", () => {
   fc.assert(fc.property(inputs(64, 12, 5), (input) => {
     const owners = claim(input);
     const again = claim({ ...input, previous: { members: input.members, owners } });
@@ -242,7 +242,7 @@ Deno.test("claim: if nothing changes, no partition moves", () => {
   }));
 });
 
-Deno.test("claim: in a cluster that grew node by node, members are the first owner about equally often", () => {
+Deno.test("placement: in a cluster that grew node by node, members are the first owner about equally often", () => {
   let previous: Ownership = { members: [], owners: [] };
   for (let size = 1; size <= 10; size++) {
     const members = membersOf(Array.from({ length: size }, () => [0, 1] as const));
@@ -252,7 +252,7 @@ Deno.test("claim: in a cluster that grew node by node, members are the first own
   assert(Math.min(...first) > 60 && Math.max(...first) < 150, first.join(" "));
 });
 
-Deno.test("claim: the checks in this file find all planted bugs", () => {
+Deno.test("placement: the checks in this file find all planted bugs", () => {
   const members = membersOf([0, 0, 1, 1, 2, 2, 2].map((zone) => [zone, 1] as const));
   const before = members.slice(0, -1);
   const earlier = claim({ members: before, partitions: 32, n: 3 });

@@ -21,7 +21,7 @@
  * disk before it replies. A ballot contains 16 random bytes, so no ballot is used twice, even if a proposer crashes.
  *
  * When a member leaves, a majority of the remaining members must promise in the vote that begins the change. In the
- * vote that ends it, they must answer, but need not promise. Otherwise the cluster might never agree on a ring again.
+ * vote that ends it, they need only answer. Without this rule, too few working members might remain for any later vote.
  *
  * # Joins without data
  *
@@ -57,7 +57,7 @@ export interface Acceptor {
   readonly promised: Ballot | null;
   /** The last ring that this member accepted, and its ballot. */
   readonly accepted: { readonly ballot: Ballot; readonly ring: Ring } | null;
-  /** The ballot that makes this member refuse client writes; null if it accepts them. */
+  /** The ballot for which this member refuses client writes until the vote is over; null if it accepts writes. */
   readonly fenced: Ballot | null;
 }
 

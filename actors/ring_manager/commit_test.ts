@@ -33,7 +33,7 @@ const prepare = (round: number, ring: Ring = RING, fence = false) => {
 };
 const accept = (round: number, ring: Ring) => ({ ballot: ballot(round), ring: encodeRing(ring) });
 
-Deno.test("commit: ballots are totally ordered, and a new ballot is higher than the known ones", () => {
+Deno.test("ring vote: ballots are totally ordered, and a new ballot is higher than the known ones", () => {
   const dice = new SimulatedRandom(`${1}`);
   const ballots = [ballot(2, "a"), null, ballot(1, "b"), ballot(2, "1")];
   assertEquals(ballots.sort(compareBallots), [null, ballot(1, "b"), ballot(2, "1"), ballot(2, "a")]);
@@ -47,7 +47,7 @@ Deno.test("commit: ballots are totally ordered, and a new ballot is higher than 
   assert(compareBallots(ballotAbove(dice), ballotAbove(dice)) !== 0);
 });
 
-Deno.test("commit: a member that has promised a ballot refuses lower ones, and reports the ring that it accepted before", () => {
+Deno.test("ring vote: a member that has promised a ballot refuses lower ones, and reports the ring that it accepted before", () => {
   const promised = onPrepare(acceptorOf(RING), SELF, prepare(2), false);
   assertEquals(promised.reply, { kind: "promise", ballot: ballot(2), accepted: null, holdsData: false });
   const outbid = { acceptor: promised.acceptor, reply: { kind: "outbid", promised: ballot(2) } as const };
@@ -60,7 +60,7 @@ Deno.test("commit: a member that has promised a ballot refuses lower ones, and r
   assertEquals(reply, { kind: "promise", ballot: ballot(3), accepted: known, holdsData: true });
 });
 
-Deno.test("commit: a member takes over the newer ring of a proposal, and answers an older ring with its own", () => {
+Deno.test("ring vote: a member takes over the newer ring of a proposal, and answers an older ring with its own", () => {
   const next = following(RING, { kind: "leave", id: id(3) });
   const newer = {
     acceptor: acceptorOf(next),
@@ -78,7 +78,7 @@ Deno.test("commit: a member takes over the newer ring of a proposal, and answers
   );
 });
 
-Deno.test("commit: two rings belong to one cluster only if they have the same id, name, number of replicas and of partitions", () => {
+Deno.test("ring vote: two rings belong to one cluster only if they have the same id, name, number of replicas and of partitions", () => {
   assert(isSameCluster(RING, { ...RING, epoch: 9, members: [] }));
   for (const other of [{ clusterId: id(7) }, { cluster: "d" }, { n: 3 }, { partitions: 4 }]) {
     const stranger = { ...RING, epoch: 9, ...other };
@@ -87,7 +87,7 @@ Deno.test("commit: two rings belong to one cluster only if they have the same id
   }
 });
 
-Deno.test("commit: during the vote on a join, a member refuses writes if it has no data, and accepts them if it has data", () => {
+Deno.test("ring vote: while members vote on a join, a member without data blocks client writes, and one with data does not", () => {
   const fence = (holdsData: boolean) => onPrepare(acceptorOf(RING), SELF, prepare(1, RING, true), holdsData);
   assertEquals([fence(false).acceptor.fenced, fence(true).acceptor.fenced], [ballot(1), null]);
   assertEquals(onPrepare(acceptorOf(RING), SELF, prepare(1), false).acceptor.fenced, null);
@@ -95,7 +95,7 @@ Deno.test("commit: during the vote on a join, a member refuses writes if it has 
   assertEquals(onPrepare(fence(false).acceptor, SELF, prepare(2), false).acceptor.fenced, ballot(1));
 });
 
-Deno.test("commit: `leftBy` returns the remaining members when a departure begins and when it ends", () => {
+Deno.test("ring vote: `leftBy` returns the remaining members when a departure begins and when it ends", () => {
   const leave = { kind: "leave", id: id(3) } as const;
   const leaving = begun(RING, leave);
   assertEquals(leftBy(RING, leaving), [1, 2].map(id));

@@ -58,7 +58,7 @@ export class Flow {
     return this.#room[arc + 1]!;
   }
 
-  /** Sends as many units as possible, and returns their number. Call it only once. */
+  /** Sends as much flow as possible from `source` to `sink`, and returns the amount. Call it only once. */
   send(source: number, sink: number): number {
     this.#sink = sink;
     let total = 0;
@@ -72,7 +72,7 @@ export class Flow {
     return total;
   }
 
-  /** Sends up to `most` units from a node to the sink, only along tight arcs (defined above). Returns their number. */
+  /** Sends up to `most` units of flow from a node to the sink, only along cheapest paths. Returns the amount sent. */
   #push(node: number, most: number): number {
     if (node === this.#sink) return most;
     this.#closed[node] = 1;
@@ -94,7 +94,7 @@ export class Flow {
     return sent;
   }
 
-  /** Raises potentials until one more arc is tight (defined above). Returns false if no more flow can be sent. */
+  /** Raises node potentials so that flow may use the next cheapest arc. Returns false if no more flow can be sent. */
   #raise(): boolean {
     let step = Infinity;
     for (let node = 0; node < this.#nodes; node++) {

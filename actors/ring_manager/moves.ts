@@ -18,9 +18,9 @@
  *     at rest     writes need W of the new                      reads R of the new
  *
  * If two coordinators use two successive states, a read by one of them still reaches a node that has the writes of the
- * other. This does not hold for states that are further apart. So a partition enters its next state only when all nodes
- * have left the state before the current one. An owner refuses requests that use an older ring than its own, if the
- * owners of the partition have changed since. The steps are:
+ * other. This does not hold for states that are further apart. So a partition enters its next state only when no node
+ * still uses its previous state. An owner refuses requests that use an older ring than its own, if the owners of the
+ * partition have changed since. The steps are:
  *
  * - `copying` becomes `settling` when every new owner has a verified copy from **every** old owner, made after that old
  *   owner has learned of the change. An old owner that knows of the change accepts only writes that also go to the new
@@ -115,7 +115,7 @@ function isCopied(ring: Ring, motion: Motion, reports: MoveReports): boolean {
   });
 }
 
-/** Whether all old and new owners, except lost members, use this ring or a newer one. */
+/** Whether all old and new owners of the partition use this ring or a newer one. Ignores members lost for good. */
 function isSettled(ring: Ring, { partition, others }: Motion, reports: MoveReports): boolean {
   return [...ring.owners[partition]!, ...others].every((index) => {
     const { id } = ring.members[index]!;
@@ -123,7 +123,7 @@ function isSettled(ring: Ring, { partition, others }: Motion, reports: MoveRepor
   });
 }
 
-/** Whether the leaving member has handed over all its data. Also true if it is lost, or if no member leaves. */
+/** Whether the leaving member has handed over all its data. Also true if it never comes back, or if none leaves. */
 function isEmptied(ring: Ring, reports: MoveReports): boolean {
   const leaving = ring.change?.leaving ?? null;
   if (leaving === null || isGone(ring, leaving)) return true;
@@ -139,8 +139,8 @@ export function isStaying({ change }: Ring, id: NodeId): boolean {
 
 /**
  * The members that must copy a partition before it changes its owners: usually the new owners that do not own it yet.
- * If the partition gets fewer owners, or a new owner will never come back, all remaining new owners must copy it. If no
- * new owner will come back, the partition moves only if no old owner will come back.
+ * If the partition gets fewer owners, or a new owner will never come back, all remaining new owners must copy it. If
+ * all new owners are lost for good, the partition does not move, unless all old owners are lost, too.
  */
 export function receiversOf(ring: Ring, motion: Motion): NodeId[] {
   const { partition, phase, others } = motion;
@@ -209,8 +209,8 @@ export function cancelChange(ring: Ring): { readonly ok: true; readonly next: Ri
 }
 
 /**
- * Returns a ring that marks a member as lost, so that the membership change no longer waits for it. Returns null if no
- * change is under way, or if the member is already marked or unknown.
+ * Returns a ring that marks a member as never coming back, so that the membership change no longer waits for it.
+ * Returns null if no change is under way, or if the member is already marked or unknown.
  */
 export function giveUp(ring: Ring, id: NodeId): Ring | null {
   const { change } = ring;

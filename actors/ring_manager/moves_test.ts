@@ -74,7 +74,7 @@ function meets(r: number, reads: readonly string[], w: number, writes: readonly 
 
 const ids = (members: readonly Member[]) => members.map((one) => one.id);
 
-Deno.test("moves: every ring of a change is valid, and read and write quorums of consecutive rings overlap", () => {
+Deno.test("ring change: every ring is valid, and read and write quorums of consecutive rings overlap", () => {
   fc.assert(
     fc.property(
       fc.array(fc.tuple(fc.nat(4), fc.nat(), fc.integer({ min: 2, max: 9 }), fc.infiniteStream(fc.nat(7))), {
@@ -140,7 +140,7 @@ function judgeStep(before: Ring, after: Ring): void {
   }
 }
 
-Deno.test("moves: the next step of a change waits until all members on which it depends have reported", () => {
+Deno.test("ring change: the next step of a change waits until all members on which it depends have reported", () => {
   const three = [2, 3].reduce((ring, i) => {
     const planned = plan(ring, { kind: "join", member: member(i) });
     assert(planned.ok);
@@ -169,7 +169,7 @@ Deno.test("moves: the next step of a change waits until all members on which it 
   assertEquals(finish(flipped).members.length, 4);
 });
 
-Deno.test("moves: a change copies no data from a member that is marked as lost, and does not wait for it", () => {
+Deno.test("ring change: a change copies no data from a member that is marked as lost, and does not wait for it", () => {
   const ring = [2, 3, 4].reduce((before, i) => {
     const planned = plan(before, { kind: "join", member: member(i) });
     assert(planned.ok);
@@ -191,7 +191,7 @@ Deno.test("moves: a change copies no data from a member that is marked as lost, 
   assertEquals(nextRing(given, reports(given, (one) => one !== id(2)))?.members.length, 3);
 });
 
-Deno.test("moves: a leaving member is removed only after it has reported, with the newest ring, that it is empty", () => {
+Deno.test("ring change: a leaving member is removed only after it has reported, with the newest ring, that it is empty", () => {
   const ring = [2, 3, 4].reduce((before, i) => {
     const planned = plan(before, { kind: "join", member: member(i) });
     assert(planned.ok);
@@ -224,7 +224,7 @@ Deno.test("moves: a leaving member is removed only after it has reported, with t
   assertEquals([lost.begun.change, lost.begun.removed], [null, [id(2)]], "a lost member is not waited for");
 });
 
-Deno.test("moves: cancelling a join before any partition has moved restores the old owners", () => {
+Deno.test("ring change: cancelling a join before any partition has moved restores the old owners", () => {
   const planned = plan(first, { kind: "join", member: member(2) });
   assert(planned.ok);
   const undone = cancelChange(planned.begun);
@@ -235,7 +235,7 @@ Deno.test("moves: cancelling a join before any partition has moved restores the 
   assert(!late.ok && late.code === "too-late");
 });
 
-Deno.test("moves: if partitions get fewer owners, all remaining owners must copy them first (20068)", () => {
+Deno.test("ring change: if partitions get fewer owners, all remaining owners must copy them first (20068)", () => {
   const three = [2, 3].reduce((ring, i) => {
     const planned = plan(ring, { kind: "join", member: member(i) });
     assert(planned.ok);
@@ -250,7 +250,7 @@ Deno.test("moves: if partitions get fewer owners, all remaining owners must copy
   assertEquals(nextRing(begun, reports(begun, (one) => one !== id(3))), null);
 });
 
-Deno.test("moves: a change does not wait for a member that is lost during the change (60093)", () => {
+Deno.test("ring change: a change does not wait for a member that is lost during the change (60093)", () => {
   const ring = [2, 3, 4].reduce((before, i) => {
     const planned = plan(before, { kind: "join", member: member(i) });
     assert(planned.ok);
@@ -269,7 +269,7 @@ Deno.test("moves: a change does not wait for a member that is lost during the ch
   assert(plan(now, { kind: "force-remove", id: id(2) }).ok);
 });
 
-Deno.test("moves: if the joining member is lost, the remaining owners copy its partitions", () => {
+Deno.test("ring change: if the joining member is lost, the remaining owners copy its partitions", () => {
   const two = plan(first, { kind: "join", member: member(2) });
   assert(two.ok);
   const three = plan(finish(two.begun), { kind: "join", member: member(3) });
@@ -290,7 +290,7 @@ Deno.test("moves: if the joining member is lost, the remaining owners copy its p
   assert(plan(now, { kind: "force-remove", id: id(3) }).ok);
 });
 
-Deno.test("moves: if all new owners of a partition are lost, it does not move, unless its old owners are lost, too", () => {
+Deno.test("ring change: if all new owners of a partition are lost, it does not move, unless its old owners are lost, too", () => {
   const one = createRing({ clusterId: id(0), cluster: "c", n: 1, partitions: 8, member: member(1) });
   const planned = plan(one, { kind: "join", member: member(2) });
   assert(planned.ok);
@@ -315,14 +315,14 @@ function beginWithFour(change: Change): Ring {
   return planned.begun;
 }
 
-Deno.test("moves: without a membership change there is no next ring, nothing to cancel, and no member can be marked as lost", () => {
+Deno.test("ring change: without a membership change there is no next ring, nothing to cancel, and no member can be marked as lost", () => {
   const refused = cancelChange(first);
   assertEquals([nextRing(first, reports(first, () => true)), giveUp(first, id(1))], [null, null]);
   assertEquals(refused.ok || refused.code, "no-change");
   assertEquals([isStaying(first, id(1)), isLeaving(first, id(1))], [true, false]);
 });
 
-Deno.test("moves: members that join, leave or are lost do not count as staying, and lost ones hand over no data", () => {
+Deno.test("ring change: members that join, leave or are lost do not count as staying, and lost ones hand over no data", () => {
   const handover = beginWithFour({ kind: "replace", id: id(2), member: member(5) });
   assertEquals([1, 2, 5].map((i) => isStaying(handover, id(i))), [true, false, false]);
   assertEquals([1, 2, 5].map((i) => isLeaving(handover, id(i))), [false, true, false]);
@@ -332,7 +332,7 @@ Deno.test("moves: members that join, leave or are lost do not count as staying, 
   assertEquals([isStaying(other, id(3)), giveUp(other, id(3)), giveUp(other, id(77))], [false, null, null]);
 });
 
-Deno.test("moves: a new owner copies its partition from all other owners, including those that will give it up", () => {
+Deno.test("ring change: a new owner copies its partition from all other owners, including outgoing ones", () => {
   const copying = beginWithFour({ kind: "join", member: member(5) });
   const { partition } = copying.change!.motions[0]!;
   const before = ids(ownersOf(copying, partition).owners);
@@ -344,7 +344,7 @@ Deno.test("moves: a new owner copies its partition from all other owners, includ
   assertEquals([incomingOf(settling, motion), receiversOf(settling, motion)], [[], []]);
 });
 
-Deno.test("moves: a cancelled replacement keeps both members only if their addresses differ", () => {
+Deno.test("ring change: a cancelled replacement keeps both members only if their addresses differ", () => {
   const address = member(4).address;
   const outcomes = [member(5), { ...member(5), address }].map((member) => {
     const begun = beginWithFour({ kind: "replace", id: id(4), member, isGone: true });

@@ -1,6 +1,6 @@
 /**
  * A plan describes the effects of a membership change before it is made: the next ring, the partitions that must be
- * copied, and the goals that the next ring misses. The members then vote on the ring (`commit.ts`).
+ * copied, and warnings, for example about too few zones. The members then vote on the ring (`commit.ts`).
  */
 
 import type { NodeId } from "../objects/ids.ts";
@@ -25,7 +25,7 @@ export type Move = {
   readonly to: NodeId;
 };
 
-/** A goal that the next ring misses. The change is allowed, but the operator should know. */
+/** A weakness of the next ring, such as too few zones. The change is allowed, but the operator is warned. */
 export type Violation =
   /** There are fewer members than replicas. */
   | { readonly code: "under-replicated"; readonly members: number; readonly n: number }
@@ -59,7 +59,7 @@ export function plan(
     const cells = `${members.length} members times ${ring.partitions} partitions`;
     return refused("too-large", `${cells} is more than ${LIMITS.claimCells}`);
   }
-  // A replacement counts as the previous owner of the old member's partitions, so it gets most of them.
+  // If a new member replaces an old one, treat it as the owner of the old one's partitions, so that it gets most.
   const before = joining === null || leaving === null
     ? ring.members
     : ring.members.map((member) => member.id === leaving ? joining : member);

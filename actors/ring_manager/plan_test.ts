@@ -28,7 +28,7 @@ function code(ring: Ring, change: Change): string {
   return planned.ok ? "ok" : planned.code;
 }
 
-Deno.test("plan: any sequence of changes gives valid rings, and every new owner has a copy or gets one", () => {
+Deno.test("ring change: any sequence of changes gives valid rings, and every new owner has a copy or gets one", () => {
   fc.assert(
     fc.property(
       fc.array(fc.tuple(fc.nat(3), fc.nat(), fc.integer({ min: 2, max: 30 })), { maxLength: 25 }),
@@ -65,7 +65,7 @@ Deno.test("plan: any sequence of changes gives valid rings, and every new owner 
   );
 });
 
-Deno.test("plan: a replacement takes over exactly the partitions of the old member", () => {
+Deno.test("ring change: a replacement takes over exactly the partitions of the old member", () => {
   const ring = grown(7);
   const gone = ring.members[2]!;
   const { next, moves } = apply(ring, {
@@ -86,7 +86,7 @@ Deno.test("plan: a replacement takes over exactly the partitions of the old memb
   }
 });
 
-Deno.test("plan: the first ring of a change names the joining, leaving and lost members", () => {
+Deno.test("ring change: the first ring of a change names the joining, leaving and lost members", () => {
   const ring = grown(4);
   const [old, fresh] = [id(2), id(9)];
   const changes: [Change, joining: string | null, leaving: string | null, gone: string[]][] = [
@@ -102,14 +102,14 @@ Deno.test("plan: the first ring of a change names the joining, leaving and lost 
   }
 });
 
-Deno.test("plan: a join moves only the partitions that the new member gets", () => {
+Deno.test("ring change: a join moves only the partitions that the new member gets", () => {
   const { moves, next } = apply(grown(6), { kind: "join", member: member(7) });
   const index = next.members.findIndex((m) => m.id === id(7));
   assertEquals(moves.length, next.owners.filter((list) => list.includes(index)).length);
   assert(moves.every(({ to, from }) => to === id(7) && from !== null));
 });
 
-Deno.test("plan: invalid changes are refused with a reason", () => {
+Deno.test("ring change: invalid changes are refused with a reason", () => {
   const ring = apply(grown(4), { kind: "leave", id: id(4) }).next;
   assertEquals(code(ring, { kind: "join", member: member(2) }), "already-member");
   assertEquals(code(ring, { kind: "replace", id: id(1), member: member(2) }), "already-member");
@@ -143,7 +143,7 @@ Deno.test("plan: invalid changes are refused with a reason", () => {
   assertEquals(code({ ...wide, members }, { kind: "join", member: member(99) }), "too-large");
 });
 
-Deno.test("plan: no node can join a ring with 1,024 members or 65,536 removed members", () => {
+Deno.test("ring change: no node can join a ring with 1,024 members or 65,536 removed members", () => {
   const join = { kind: "join", member: member(9999) } as const;
   const members = Array.from({ length: 1024 }, (_, i) => member(i + 1));
   assertEquals(code({ ...first, members }, join), "too-large");
@@ -158,7 +158,7 @@ Deno.test("FAULTS 57: a removed node cannot join again", () => {
   }
 });
 
-Deno.test("plan: it reports if the next ring has fewer than N members or fewer than N zones", () => {
+Deno.test("ring change: it reports if the next ring has fewer than N members or fewer than N zones", () => {
   assertEquals(apply(first, { kind: "join", member: member(2) }).violations, [
     { code: "under-replicated", members: 2, n: 3 },
   ]);
@@ -170,7 +170,7 @@ Deno.test("plan: it reports if the next ring has fewer than N members or fewer t
   assertEquals(apply(oneZone, { kind: "join", member: member(3, 1) }).violations, []);
 });
 
-Deno.test("plan: `isColocated` detects replicas that share a zone although there are enough zones", () => {
+Deno.test("ring change: `isColocated` detects replicas that share a zone although there are enough zones", () => {
   const members = [1, 2, 3].map((i) => member(i));
   assert(!isColocated({ members, owners: [[0, 1, 2], [2, 1]] }));
   assert(isColocated({ members: [...members, member(4)], owners: [[0, 1, 2], [0, 3, 1]] }));

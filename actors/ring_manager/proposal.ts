@@ -63,7 +63,7 @@ export class Proposal {
   /** The ring that members have accepted in the highest earlier ballot. It must be proposed instead of `input.next`. */
   #pending: { readonly ballot: Ballot; readonly ring: Ring } | null = null;
   #value: Ring | null = null;
-  /** Why the proposed ring was given up after phase 1; null if it was not. Phase 2 then only unblocks client writes. */
+  /** Why the proposed ring was given up after phase 1, or null. If set, phase 2 runs only to unblock client writes. */
   #verdict: ProposalOutcome | null = null;
   #isOver = false;
 

@@ -37,7 +37,7 @@ function ended(step: Step) {
   return { outcome: step.outcome, learn: step.learn };
 }
 
-Deno.test("proposal: a majority of promises lets it propose the ring, and a majority of votes chooses the ring", () => {
+Deno.test("ring proposal: it is sent after a majority of promises, and chosen after a majority of votes", () => {
   const proposal = proposalOf();
   assertEquals([promises(proposal, 1, 1).kind, proposal.isAccepting], ["wait", false]);
   assertEquals(proposal.missing, [2, 3].map(id));
@@ -54,7 +54,7 @@ Deno.test("proposal: a majority of promises lets it propose the ring, and a majo
   assertEquals(late.map(({ kind }) => kind), ["wait", "wait", "wait"]);
 });
 
-Deno.test("proposal: an answer counts only if it comes from a member and belongs to this ballot and phase", () => {
+Deno.test("ring proposal: an answer counts only if it comes from a member and belongs to this ballot and phase", () => {
   const proposal = proposalOf();
   proposal.onAcceptReply(id(3), ACCEPTED);
   proposal.onPrepareReply(id(9), promise());
@@ -67,7 +67,7 @@ Deno.test("proposal: an answer counts only if it comes from a member and belongs
   assertEquals(proposal.onAcceptReply(id(2), ACCEPTED).kind, "done");
 });
 
-Deno.test("proposal: it fails if too few members answer, and names the missing ones", () => {
+Deno.test("ring proposal: it fails if too few members answer, and names the missing ones", () => {
   const proposal = proposalOf();
   promises(proposal, 2);
   const unreachable = { kind: "unreachable", missing: [1, 3].map(id) } as const;
@@ -79,7 +79,7 @@ Deno.test("proposal: it fails if too few members answer, and names the missing o
   assertEquals(ended(accepting.giveUp()), { outcome: inDoubt, learn: null });
 });
 
-Deno.test("proposal: it must propose the ring that members have accepted in the highest ballot", () => {
+Deno.test("ring proposal: it must propose the ring that members have accepted in the highest ballot", () => {
   const ring = ringOf(5);
   const [first, second] = [4, 5].map((i) => following(ring, { kind: "leave", id: id(i) })) as [Ring, Ring];
   const accepted = (round: number, ring: Ring) =>
@@ -102,7 +102,7 @@ Deno.test("proposal: it must propose the ring that members have accepted in the 
   assertEquals(asked(promises(proposal, 4)), encodeRing(unchanged(ring)));
 });
 
-Deno.test("proposal: a higher ballot or a newer ring ends it in either phase, but a single refusal does not", () => {
+Deno.test("ring proposal: a higher ballot or a newer ring ends it in either phase, but one refusal does not", () => {
   const newer = (ring: Ring): NoVote => ({ kind: "newer-ring", ring: encodeRing(ring) });
   const outbid: NoVote = { kind: "outbid", promised: ballot(7) };
   const other = unchanged(RING);
@@ -125,7 +125,7 @@ Deno.test("proposal: a higher ballot or a newer ring ends it in either phase, bu
   }
 });
 
-Deno.test("proposal: a departure needs promises of most of the remaining members (986000228)", () => {
+Deno.test("ring proposal: a departure needs promises of most of the remaining members (986000228)", () => {
   const leave = { kind: "leave", id: id(3) } as const;
   for (const next of [begun(RING, leave), following(RING, leave)]) {
     const proposal = proposalOf({ next });
@@ -140,21 +140,21 @@ Deno.test("proposal: a departure needs promises of most of the remaining members
   assertEquals(proposal.onPrepareReply(id(2), { kind: "refused", message: "no vote" }).kind, "accept");
 });
 
-Deno.test("proposal: the node that replaces a member counts as able to vote, although it has not promised anything", () => {
+Deno.test("ring proposal: a node that replaces a member counts as an available voter of the new ring, without being asked", () => {
   const next = begun(RING, { kind: "replace", id: id(3), member: member(4) });
   assertEquals(promises(proposalOf({ next }), 1, 3).kind, "accept");
   const gone = begun(RING, { kind: "force-remove", id: id(3) });
   assertEquals(promises(proposalOf({ next: gone }), 1, 2).kind, "accept");
 });
 
-Deno.test("proposal: a join that blocks writes during its vote needs the promises of all members", () => {
+Deno.test("ring proposal: if client writes are blocked for a join, all members must promise the ballot", () => {
   const proposal = proposalOf({ fence: true });
   assertEquals(proposal.request, { ballot: BALLOT, ring: encodeRing(RING), fence: true });
   assertEquals(promises(proposal, 1, 2).kind, "wait");
   assertEquals(asked(promises(proposal, 3)), encodeRing(JOIN));
 });
 
-Deno.test("proposal: if a join that blocks writes fails, the unchanged ring is proposed, which allows writes again", () => {
+Deno.test("ring proposal: if a join fails while client writes are blocked, the old ring is proposed again to unblock them", () => {
   // One of two members holds data. The order of their answers does not matter.
   const two = ringOf(2);
   for (const first of [true, false]) {
@@ -178,7 +178,7 @@ Deno.test("proposal: if a join that blocks writes fails, the unchanged ring is p
   });
 });
 
-Deno.test("proposal: a join that blocks writes fails at once if no member has blocked them, or if no majority answers", () => {
+Deno.test("ring proposal: a join that must block client writes fails at once if no member blocks them or no majority answers", () => {
   const alone = ringOf(1);
   const proposal = proposalOf({ ring: alone, fence: true });
   const holdsData = { kind: "holds-data", member: id(1) } as const;

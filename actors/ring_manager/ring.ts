@@ -84,9 +84,9 @@ export function partitionOf(key: Uint8Array, partitions: number): number {
 }
 
 export interface PartitionOwners {
-  /** A read needs R of these members, and a write needs W of them. */
+  /** The partition's owners. A read needs answers from R of them, and a write needs acknowledgements from W. */
   readonly owners: readonly Member[];
-  /** While the partition moves, a write also needs W of these members: see {@link Motion}. */
+  /** While the partition moves: its second set of owners ({@link Motion}). W of them must acknowledge a write, too. */
   readonly others: readonly Member[];
   readonly phase: Motion["phase"] | null;
 }
@@ -189,7 +189,7 @@ function checkOwners(ring: Ring): string | null {
   return null;
 }
 
-/** Returns how many owners a partition may have. While a member joins or leaves, two different numbers are valid. */
+/** Returns how many owners a partition may have. During a join or leave, the old and the new count are both valid. */
 function copiesOf({ n, members, change }: Ring): ReadonlySet<number> {
   const isGrowingOrShrinking = change !== null && (change.joining ?? change.leaving) !== null;
   const least = isGrowingOrShrinking ? members.length - 1 : members.length;

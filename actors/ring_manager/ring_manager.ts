@@ -34,7 +34,7 @@ export interface RingManagerOptions {
   load(): Acceptor;
   /** False if this member may have forgotten an earlier vote, because its journal was damaged or is an old backup. */
   mayVote(): boolean;
-  /** Lets this member vote again: see `actors/operator/restore_votes.ts`. */
+  /** Lets this member vote on rings again after a restore from a backup: see `actors/operator/restore_votes.ts`. */
   restoreVote(): Promise<void>;
   /** Resolves when the ring and the vote are durable. */
   save(vote: Uint8Array): Promise<void>;
@@ -44,7 +44,7 @@ export interface RingManagerOptions {
   readonly core: typeof RING_MANAGER_CORE;
 }
 
-/** If a vote blocks client writes for longer than this, the actor `operator` of this node tries to end the vote. */
+/** If a vote on the next ring blocks client writes for longer than this, this node tries to end the vote. */
 const FENCE_LEASE_MS = 10_000;
 const TICK_MS = 1_000;
 
@@ -69,8 +69,8 @@ class RingManager {
   /** When the vote began to block client writes, or when this node last tried to end it, whichever is later. */
   #fencedAt: number;
   /**
-   * True after this node could not save the ring of a cluster that it was joining. The journal may contain that ring
-   * all the same. So this node refuses client writes, to stay empty, until it has saved its old ring again.
+   * True after this node could not save the ring of a cluster that it was joining. The ring may still have reached the
+   * disk, and only an empty node may join. So this node refuses client writes until it has saved its old ring again.
    */
   #isInDoubt = false;
 

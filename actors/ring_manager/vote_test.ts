@@ -64,7 +64,7 @@ async function vote(...manners: Manner[]) {
   };
 }
 
-Deno.test("vote: the chosen ring is sent to this node, to all members and to former members", async () => {
+Deno.test("ring vote: the chosen ring is sent to this node, to all members and to former members", async () => {
   const { told, asked, after, stop } = await vote(atOnce, atOnce, atOnce);
   assertEquals(await after(0), COMMITTED);
   assertEquals(told.sort(), ["member 1", "member 2", "member 3", "this node"]);
@@ -73,7 +73,7 @@ Deno.test("vote: the chosen ring is sent to this node, to all members and to for
   await stop();
 });
 
-Deno.test("vote: a member that cannot be reached yet is asked again", async () => {
+Deno.test("ring vote: a member that cannot be reached yet is asked again", async () => {
   const connecting: Manner = (_, times) => times < 3 ? null : 0;
   const { after, stop } = await vote(connecting, connecting, away);
   assertEquals(await after(100), null);
@@ -81,7 +81,7 @@ Deno.test("vote: a member that cannot be reached yet is asked again", async () =
   await stop();
 });
 
-Deno.test("vote: a member that cannot be reached is given up after one to two seconds", async () => {
+Deno.test("ring vote: a member that cannot be reached is given up after one to two seconds", async () => {
   const { told, after, stop } = await vote(atOnce, away, away);
   assertEquals(await after(900), null);
   assertEquals(await after(1_100), { kind: "unreachable", missing: [2, 3].map(id) });
@@ -89,14 +89,14 @@ Deno.test("vote: a member that cannot be reached is given up after one to two se
   await stop();
 });
 
-Deno.test("vote: a member that takes two seconds for each answer still takes part in the vote", async () => {
+Deno.test("ring vote: a member that takes two seconds for each answer still takes part in the vote", async () => {
   const { after, stop } = await vote(atOnce, () => 2_000, away);
   assertEquals(await after(3_900), null);
   assertEquals(await after(200), COMMITTED);
   await stop();
 });
 
-Deno.test("vote: the outcome is unknown if enough members promise a ballot, but too few accept it in time", async () => {
+Deno.test("ring vote: the outcome is unknown if enough members promise a ballot, but too few accept it in time", async () => {
   const silent: Manner = (question) => question === "prepare" ? 0 : 60_000;
   const { told, after, stop } = await vote(atOnce, silent, silent);
   assertEquals(await after(2_900), null);

@@ -21,7 +21,7 @@ export interface Asker {
   fail(code: AskErrorCode): void;
 }
 
-/** An ask of an actor of this node. The table {@link Asks} keeps it until the wait for the reply ends. */
+/** A message from this node whose sender waits for the reply. It stays in the table {@link Asks} until then. */
 export class PendingAsk implements Asker {
   /** When the ask times out, on the local monotonic clock. */
   readonly deadline: number;
@@ -107,7 +107,7 @@ export class Asks {
   readonly #pending = new Map<number, PendingAsk>();
   #lastId: number;
 
-  /** `random` chooses the number of the first ask, and `limit` is how many asks may wait at the same time. */
+  /** `limit` is how many messages may wait for a reply at once. `random` chooses the id of the first of them. */
   constructor(readonly clock: Clock, random: Random, readonly limit: number = LIMITS.asks) {
     this.#lastId = random.integer(2 ** 32);
   }
@@ -116,7 +116,7 @@ export class Asks {
     return this.#pending.size;
   }
 
-  /** Add an ask. Returns undefined if the table is full. Throws a `RangeError` if the timeout is not finite. */
+  /** Begin to wait for a reply. Returns undefined if too many wait. Throws a `RangeError` for a non-finite timeout. */
   open(to: Address, kind: string, options: AskOptions, owner?: object): PendingAsk | undefined {
     if (!Number.isFinite(options.timeoutMs)) {
       throw new RangeError(`ask "${kind}": timeoutMs must be a finite number, not ${options.timeoutMs}`);
@@ -137,7 +137,7 @@ export class Asks {
     return this.find(ask.id) === ask && this.#pending.delete(ask.id);
   }
 
-  /** End the ask that `answer` replies to. Returns false if it has already ended, or if the wrong actor replies. */
+  /** Give a reply to the sender that waits for it. Returns false if none waits, or if the wrong actor replies. */
   settle(answer: Envelope): boolean {
     const ask = answer.ask === undefined ? undefined : this.find(answer.ask);
     if (ask?.to.node !== answer.from.node || ask.to.actor !== answer.from.actor) return false;
@@ -146,7 +146,7 @@ export class Asks {
     return true;
   }
 
-  /** Reject all asks of the actor instance `owner` with `aborted`. Without `owner`, reject all asks of the node. */
+  /** Fail with `aborted` every wait for a reply by the actor instance `owner`; without `owner`, by the whole node. */
   abort(owner?: object): void {
     for (const ask of [...this.#pending.values()]) {
       if (owner === undefined || ask.owner === owner) ask.fail("aborted");

@@ -8,7 +8,7 @@ import { decodeUtf8Strict, toHex, u16At, u32At, u64At } from "./bytes.ts";
 /** Converts bytes to floating-point numbers. One shared view is faster than a new view for each number. */
 const scratch = new DataView(new ArrayBuffer(8));
 
-/** Holds the bytes of an id while they are converted to hex. Copying them takes less time than making a view. */
+/** A reused buffer for converting ids to hex. Copying an id into it is faster than creating a `subarray`. */
 const id = new Uint8Array(16);
 
 /** The error for bytes that do not have the expected layout. */

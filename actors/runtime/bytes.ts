@@ -6,7 +6,7 @@ const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 const strictDecoder = new TextDecoder("utf-8", { ignoreBOM: true, fatal: true });
 
-/** Whether this runtime can convert hex. Node can since version 25, but the client also runs in older versions. */
+/** Whether `Uint8Array` has hex methods. Node has them since version 25, but the client also runs in older ones. */
 const HAS_HEX = "toHex" in Uint8Array.prototype;
 
 /**
@@ -121,7 +121,7 @@ export function u32At(bytes: Uint8Array, at: number): number {
   return (bytes[at]! << 24 | bytes[at + 1]! << 16 | bytes[at + 2]! << 8 | bytes[at + 3]!) >>> 0;
 }
 
-/** Read an unsigned 64-bit number. A number above 2^53 - 1 may be rounded, but the result is then at least 2^53. */
+/** Read an unsigned 64-bit number. Numbers from 2^53 on may be rounded, but never to less than 2^53. */
 export function u64At(bytes: Uint8Array, at: number): number {
   return u32At(bytes, at) * 0x1_0000_0000 + u32At(bytes, at + 4);
 }

@@ -26,7 +26,7 @@ const MOST_MESSAGES = 500;
 interface Repeated {
   beganAt: number;
   periodMs: number;
-  /** For each written line: how often it was repeated in this period. The key is the line's fields as text. */
+  /** Maps the fields (as text) of each line with this message to how often that line was repeated in this period. */
   variants: Map<string, number>;
   /** How many lines were counted and not written in this period. */
   skipped: number;
@@ -64,7 +64,7 @@ export class CountedLog implements Log {
   readonly error = this.#log.error;
   /** Returns a log that adds fields to every line. The new log shares its counts with this log. */
   readonly with = this.#log.with;
-  /** Maps each message that was logged recently to its count. The message that was logged last is the last entry. */
+  /** Maps each recent log message to its counts. The entries are ordered by when their message was last logged. */
   readonly #events = new Map<string, Repeated>();
   #timer: Timer | null = null;
   #isClosed = false;
@@ -156,6 +156,6 @@ function textOf(fields: LogFields): string {
   try {
     return JSON.stringify(fields, showable);
   } catch {
-    return ""; // all fields with circular references count as equal
+    return ""; // fields with circular references cannot become text, so they all count as equal
   }
 }

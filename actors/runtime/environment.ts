@@ -144,7 +144,7 @@ export interface Connection {
   write(bytes: Uint8Array): Promise<number>;
   /** Close both directions at once. Pending and later reads on this side return null. Closing again does nothing. */
   close(): void;
-  /** Marks the connection of a client. While very many clients are busy, they read in turn, so that none starves. */
+  /** Mark this as a client's connection. Under heavy load, marked connections take turns to read, so none starves. */
   takeTurns?(): void;
 }
 
@@ -158,8 +158,8 @@ export interface Listener {
    */
   accept(): Promise<Connection>;
   /**
-   * How many file descriptors are missing from the reserve that this process keeps for files and cluster members. If
-   * this is not 0, the node must close a client's connection before it accepts a new client.
+   * The process keeps spare file descriptors for files and cluster members. This is how many of them are used up. If
+   * it is not 0, the node must close a client's connection before it accepts a new client.
    */
   readonly missing: number;
   /** Stop accepting connections. */

@@ -16,28 +16,28 @@ export const LIMITS = {
   valueBytes: 8 * MIB,
   /** Siblings of one key. Only checked when a node creates a version, because merging versions must never fail. */
   siblings: 100,
-  /** Size of the object of a key: its version vector and all siblings. Only checked when a node creates a version. */
+  /** Size of all values of a key together with their version vector. Only checked when a node creates a version. */
   objectBytes: 12 * MIB,
   /** Entries in the version vector of a key. A node adds one at its first write to the key after each restart. */
   clockEntries: 4096,
-  /** Entries that a version vector may have after a write. Merging can make it longer, so `clockEntries` is higher. */
+  /** Entries of a version vector after a write. Lower than `clockEntries`, because merging vectors adds entries. */
   newClockEntries: 1024,
-  /** Client writes whose ids are kept with a key after newer writes have replaced them, to recognise late retries. */
+  /** How many request ids of overwritten writes a key keeps, so that a late retry of such a write is recognised. */
   replacedRequests: 64,
-  /** The fewest forwarded writes that a coordinator remembers, so that it ignores a write that arrives twice. */
+  /** A coordinator remembers at least this many writes that other nodes forwarded to it, to ignore duplicates. */
   recentRequests: 4096,
   /** Size of one frame on the wire, with its header. The largest object that a node may create must fit in a frame. */
   frameBytes: 16 * MIB,
   /**
-   * Size of one message between nodes, or of one answer to a client. It may take several frames. A merged object can be
-   * as large as the largest objects of all replicas together, and must fit.
+   * Size of one message between nodes, or of one answer to a client. It may take several frames. It must hold all
+   * values of a key, even if each replica has accepted different values up to the limit `objectBytes`.
    */
   messageBytes: 256 * MIB,
-  /** Size of a frame during the handshake. It is small, because the node does not know the other side yet. */
+  /** Size of a frame during the handshake. It is small, because the other side has not yet proved who it is. */
   handshakeBytes: 4 * KIB,
   /** How deep arrays and maps may be nested in a decoded msgpack value. */
   msgpackDepth: 32,
-  /** Values inside one decoded msgpack value. A value may take only one byte on the wire, but about eight in memory. */
+  /** Elements in one decoded msgpack message. Limits memory: an element of one byte takes about eight when decoded. */
   msgpackItems: 1_048_576,
   /** The fewest characters of a cluster's secret. A random text of this length cannot be guessed. */
   secretChars: 32,
@@ -51,7 +51,7 @@ export const LIMITS = {
   members: 1024,
   /** Partitions of a ring (Q). A ring must fit in one frame. */
   partitions: 65536,
-  /** Members times partitions of a ring. Choosing the owners takes about 100 bytes for each member and partition. */
+  /** Limit on members × partitions of a ring. Assigning partitions to members takes 100 bytes of memory per pair. */
   claimCells: 4_194_304,
   /** Ids of removed members. A ring remembers them for ever; at the limit no more members can be removed. */
   removedMembers: 65_536,
@@ -71,7 +71,7 @@ export const LIMITS = {
   connectionsPerUser: 2048,
   /** Unanswered requests of one connection. At the limit the node stops reading from the connection. */
   requestsPerConnection: 1024,
-  /** Unanswered requests of a new connection. Each answer raises the limit by 2, up to `requestsPerConnection`. */
+  /** The initial limit on a connection's unanswered requests. Each answer adds 2, up to `requestsPerConnection`. */
   firstRequests: 32,
   /** Bytes of answers that a client has not read yet. At the limit the node reads no more requests from this client. */
   clientOutputBytes: 4 * MIB,
@@ -104,7 +104,7 @@ export const LIMITS = {
   cleaningPauseMs: 10_000,
   /** The most bytes per second for work in the background, unless an operator sets another limit. */
   backgroundBytesPerS: 64 * MIB,
-  /** The fewest bytes per second for work in the background, however slow client requests are. */
+  /** Background work is slowed down when client requests are slow, but never below this many bytes per second. */
   backgroundLeastBytesPerS: MIB,
   /** Background work slows down if over 1 % of the client requests take longer than this (Dynamo, section 6.5). */
   backgroundTargetMs: 50,
@@ -126,11 +126,11 @@ export const LIMITS = {
   /** TLS handshakes with one address at the same time. Further ones wait. Only used if the cluster has a secret. */
   handshakesPerAddress: 32,
   /**
-   * How long a new connection may wait in the queue for TLS handshakes. Keeping an attacker waiting costs less than
-   * refusing him, because he would connect again at once. So the time is long.
+   * How long a new connection may wait for its TLS handshake to begin before it is closed. A shorter time would cost
+   * more CPU in an attack: a waiting connection needs no work, but an attacker replaces each closed one at once.
    */
   handshakeWaitMs: 30_000,
-  /** How long a failed TLS handshake still counts towards `handshakesPerAddress`. */
+  /** After a TLS handshake fails, it counts as running for this long. This slows down addresses that keep failing. */
   failedHandshakeMs: 2_000,
   /** A connection that sends nothing in its handshake for this long may be closed when no file descriptor is left. */
   slowHandshakeMs: 250,
@@ -142,13 +142,13 @@ export const LIMITS = {
   redialMinMs: 50,
   /** The longest pause before a node tries again to connect to a peer. */
   redialMaxMs: 2_000,
-  /** An idle journal writes a record which says that all data before it is durable, and syncs it after this time. */
+  /** An idle journal appends a marker that says all earlier data is durable. The marker is synced after this delay. */
   endSyncMs: 250,
   /** How often a node pings its peers, and looks for idle connections. */
   pingMs: 2_000,
   /** A peer counts as not connected if it has sent nothing for this long, not even an answer to a ping. */
   peerMuteMs: 5_000,
-  /** The connection to a member that has left is closed after this time. Until then the member still gets answers. */
+  /** A node keeps its connection to a member that has left for this long, to answer that member's last requests. */
   partingMs: 5_000,
   /** The connection to a peer is closed if the peer has sent nothing for this long, not even an answer to a ping. */
   peerSilentMs: 10_000,

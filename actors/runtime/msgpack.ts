@@ -127,7 +127,7 @@ class Decoder extends ByteReader {
     return refuse(problem);
   }
 
-  /** Read an unsigned number: 1 byte if `size` is 0, 2 bytes if it is 1, and 4 bytes if it is 2. */
+  /** Read an unsigned number of 1, 2 or 4 bytes, for a `size` of 0, 1 or 2. */
   #unsigned(size: number): number {
     return size === 0 ? this.u8() : size === 1 ? this.u16() : this.u32();
   }

@@ -19,10 +19,10 @@ export function cached<T>(clock: Clock, freshMs: number, get: () => Promise<T>):
 }
 
 /**
- * Makes an actor do `work` again and again. Each message of the kind `kind` starts the work, and this function returns
- * the handler of these messages. A timer sends the first message after `firstMs`, and another one `pauseMs()` after the
- * work has ended, even if it failed. Other actors may send these messages too. If a message arrives during the work,
- * the work is repeated without a pause.
+ * Makes an actor run `work` repeatedly: first after `firstMs`, then `pauseMs()` after each run ends, even a failed one.
+ * A timer starts each run by sending the actor a message of the kind `kind`. Returns the handler for that message.
+ * Other actors may send the message too, to start a run early. If it arrives during a run, the next run follows
+ * without a pause.
  */
 export function periodic<P extends Protocol, K extends Kind<P>>(
   context: Pick<ActorContext<P>, "after">,

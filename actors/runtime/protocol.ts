@@ -96,7 +96,7 @@ export interface Envelope {
   readonly body: unknown;
   /** Identifies a message that expects a reply. The sending node chooses this number, and the reply repeats it. */
   readonly ask?: number;
-  /** Why there is no reply. Present only if the envelope reports this failure instead of a reply. */
+  /** The error code, if this envelope tells a waiting sender that its message will get no reply. */
   readonly failure?: AskErrorCode;
   /** When the sender stops waiting for a reply, on the local monotonic clock. Absent if it expects no reply. */
   readonly deadline?: number;

@@ -53,7 +53,7 @@ export class ActorRef<P extends Protocol> implements Ref<P> {
       try {
         if (!this.#sendAway(kind, body, ask)) ask.fail("unreachable");
       } catch (error) {
-        this.#host.asks.remove(ask); // the sender gets `error`, and does not wait for a reply
+        this.#host.asks.remove(ask); // sending threw, so no reply will come
         throw error;
       }
     } else {

@@ -152,7 +152,7 @@ Deno.test("an ask accepts only one reply, and only from the actor that was asked
   await stop();
 });
 
-Deno.test("envelopes for other nodes, unknown actors and unknown kinds are dead letters", async () => {
+Deno.test("a message for the wrong node, for an unknown actor or of an unknown kind is a dead letter", async () => {
   const { one, stop } = await pair();
   const from = { node: "n2", actor: "b" };
   const { system, clock } = one;

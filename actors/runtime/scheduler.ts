@@ -24,7 +24,7 @@ export interface Runnable {
   run(limit: number): number;
 }
 
-/** After this many messages in one turn of the event loop, the scheduler sets a timer that fires in the next turn. */
+/** After this many messages, the scheduler sets a 0 ms timer to learn when the event loop begins its next turn. */
 const LONG_TURN = LIMITS.messagesPerTurn / 10;
 
 /** The run queue of one actor system. */
@@ -36,7 +36,7 @@ export class Scheduler {
   #drainDue = false;
   #turnMark: Timer | undefined;
   #isAtWork = false;
-  /** The time that the running actors see. Null until one of them reads the clock. */
+  /** The cached time that `now` returns while actors run. Null until one of them reads the clock. */
   #nowMs: number | null = null;
   /** How many messages were handled since the time that actors see was last updated. */
   #handledSince = 0;

@@ -149,7 +149,7 @@ export function list<T>(inner: Shape<T>, most: number): Shape<readonly T[]> {
       try {
         items.push(inner(item, path));
       } catch {
-        // Add the index to the path only for a wrong item, because this is slow. The error then names the item.
+        // Check the invalid item again, so that the error names its index. Building a path for every item is slow.
         items.push(inner(item, `${path}[${items.length}]`));
       }
     }

@@ -24,7 +24,7 @@ function refuses(expected: Shape<unknown>, value: unknown, path = ""): void {
   assertEquals(assertThrows(() => shape(expected, value), ShapeError).path, path);
 }
 
-Deno.test("shape: each shape accepts only the values that it describes", () => {
+Deno.test("schema check: each shape accepts only the values that it describes", () => {
   const odd = [
     undefined,
     null,
@@ -64,7 +64,7 @@ Deno.test("shape: each shape accepts only the values that it describes", () => {
   assertEquals(takes(record({})), [{}]);
 });
 
-Deno.test("shape: the size limits of a text count its UTF-8 bytes", () => {
+Deno.test("schema check: the size limits of a text count its UTF-8 bytes", () => {
   fc.assert(fc.property(fc.string({ unit: "grapheme" }), (s) => {
     const sizeBytes = new TextEncoder().encode(s).length;
     assertEquals(shape(text(sizeBytes, sizeBytes), s), s);
@@ -72,7 +72,7 @@ Deno.test("shape: the size limits of a text count its UTF-8 bytes", () => {
   }));
 });
 
-Deno.test("shape: an error names the wrong field, and unknown fields are left out", () => {
+Deno.test("schema check: an error names the wrong field, and unknown fields are left out", () => {
   const change = tagged("kind", {
     join: { member: record({ id: hexId(16), weight: optional(real(0, 100)) }) },
     leave: { id: hexId(16) },
@@ -90,7 +90,7 @@ Deno.test("shape: an error names the wrong field, and unknown fields are left ou
   refuses(list(flag, 1), [true, true], "");
 });
 
-Deno.test("shape: an exact record refuses unknown fields, and the error names the field", () => {
+Deno.test("schema check: an exact record refuses unknown fields, and the error names the field", () => {
   const fault = exact({ at: integer(), who: exact({ node: integer() }) });
   const known = { at: 1, who: { node: 2 } };
   assertEquals(shape(fault, known), known);

@@ -102,7 +102,7 @@ interface Draft {
   readonly birthMs: number | null;
 }
 
-/** An open {@link Draft}. */
+/** An open file whose changes are kept in memory, and never reach the real disk. */
 class StillFile implements DiskFile {
   #isOpen = true;
 

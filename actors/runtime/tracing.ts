@@ -96,7 +96,7 @@ export class Tracer {
   /** The index in `#spans` where the next span is stored. */
   #next = 0;
   #ids = 0;
-  /** Grows by `sample` with each request that has no trace context. At 1, the request is traced and 1 is subtracted. */
+  /** Picks requests to trace: each untraced request adds `sample`. On reaching 1, it is traced and 1 is subtracted. */
   #due = 0;
   #second = 0;
   #begun = 0;
@@ -217,7 +217,7 @@ export class OpenSpan {
     this.#attributes[name] = [...this.#attributes[name] as readonly string[] | undefined ?? [], line];
   }
 
-  /** Begin a span for the last step of this span. Both spans end together. */
+  /** Begin a child span that needs no `end` call of its own: it ends when this span ends. */
   beginLastStep(name: string): void {
     this.#lastStep = this.#open(name);
   }

@@ -31,7 +31,7 @@ export class SimulatedClock {
 
   set rate(rate: number) {
     if (!(rate > 0)) throw new RangeError(`the speed of a clock must be above 0, not ${rate}`);
-    if (rate === this.#rate) return; // otherwise, the time could change by a rounding error
+    if (rate === this.#rate) return; // recomputing the time for the same rate could add a rounding error
     this.#elapsed = this.#monotonic();
     this.#since = this.#events.now;
     this.#rate = rate;

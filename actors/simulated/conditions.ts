@@ -10,7 +10,7 @@ import type { SocketFaults } from "./network.ts";
 
 export type Way = readonly [from: string, to: string];
 
-/** How severe the first fault of this kind is; 0 if there is none. */
+/** The strength, such as a probability or a delay in ms, of the first fault of this kind; 0 if there is none. */
 export function amountOf(faults: readonly Fault[], kind: FaultKind): number {
   return faults.find((fault) => fault.kind === kind)?.amount ?? 0;
 }

@@ -41,7 +41,7 @@ Deno.test("a `ring` partition lets each node reach only its two neighbours; a `b
   assertEquals(bridge, ["ad", "ae", "bd", "be", "da", "db", "ea", "eb"]);
 });
 
-Deno.test("a full disk keeps the capacity that it had when the fault began", () => {
+Deno.test("a simulated full disk does not gain capacity while the fault lasts", () => {
   const full = [fault("no-space", [0], { amount: 10 })];
   const at = (usedBytes: number, capacityBytes: number) =>
     diskFaults(full, usedBytes, capacityBytes).capacityBytes;

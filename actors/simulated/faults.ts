@@ -9,11 +9,11 @@ export type KindFacts = {
   readonly what: string;
   /** Which nodes the fault affects: one node, a group of nodes, or the whole cluster. */
   readonly on: "one" | "some" | "all";
-  /** The unit of `Fault.amount`, for people. Empty if this kind of fault does not use the amount. */
+  /** The unit of a fault's strength (`Fault.amount`), such as "ms". Empty if this kind of fault has no strength. */
   readonly unit: string;
-  /** The amounts that are valid in a fault that a person writes by hand. */
+  /** The lowest and highest strength (`Fault.amount`, such as a delay in ms) that a hand-written fault may have. */
   readonly range: readonly [least: number, most: number];
-  /** The amount of a random fault is drawn from this range. */
+  /** A randomly generated fault gets a strength from this range: for example a probability, or a delay in ms. */
   readonly amount: readonly [low: number, high: number];
   readonly lastsMs: readonly [low: number, high: number];
   /** Whether the node may lose synced data. In each run only one node has such faults, so other replicas survive. */
@@ -173,13 +173,13 @@ export type Fault = {
   readonly lastsMs: number;
   /** The indexes of the nodes that the fault hits. Empty: the whole cluster. */
   readonly nodes: readonly number[];
-  /** How severe the fault is, in the unit of its kind. */
+  /** The strength of the fault: for example a probability, or a delay in ms. `FAULTS[kind].unit` names the unit. */
   readonly amount: number;
   /** The seed for the random choices of this fault, so that they do not depend on the other faults. */
   readonly draw: number;
 };
 
-/** The nodes that lose data because of a fault. In `replace` and `succeed`, the second node is new and has no data. */
+/** The nodes whose data a destructive fault may lose. If a new node replaces a member, that is only the old member. */
 export function losersOf<T>({ kind, nodes }: { kind: FaultKind; nodes: readonly T[] }): readonly T[] {
   return kind === "replace" || kind === "succeed" ? nodes.slice(0, 1) : nodes;
 }

@@ -26,7 +26,7 @@ type Change =
   }
   | { readonly kind: "truncate"; readonly sequence: number; readonly sizeBytes: number };
 
-/** The unsynced changes that survive a crash: none, all, the first ones, or the first ones and random sectors. */
+/** What a crash keeps of unsynced changes: none, all, the first few (`torn`), or those plus random later sectors. */
 export type Fate = "lost" | "kept" | "torn" | "reordered";
 
 const FATES = ["lost", "kept", "torn", "reordered"] as const;
@@ -119,7 +119,7 @@ export class SimulatedFile {
     return fate;
   }
 
-  /** Write each sector as it was after a random number of changes. A truncation and all changes after it are lost. */
+  /** Simulate reordering: each sector keeps a random number of its writes. Changes from a truncation on are lost. */
   #scatter(changes: readonly Change[], random: SimulatedRandom): void {
     const truncation = changes.findIndex((change) => change.kind === "truncate");
     const writes = truncation < 0 ? changes : changes.slice(0, truncation);

@@ -31,7 +31,7 @@ export class LinkFaults {
   resetRate = 0;
 }
 
-/** Messages that open or end a connection, and data: in order (`unit`), lost, out of order (`stray`) or repeated. */
+/** Kinds of packets. The first five open or end a connection. Data is in order (`unit`), lost, late or repeated. */
 export type Travelling =
   | ("connect" | "welcome" | "refuse" | "end" | "reset")
   | ("unit" | "lost" | "stray" | "again");

@@ -15,7 +15,7 @@ const WINDOW_BYTES = 256 * 1024;
 
 interface Chunk {
   bytes: Uint8Array;
-  /** How many of the bytes count towards {@link WINDOW_BYTES}: none if the same bytes arrive for the second time. */
+  /** How many more bytes the sender may write once this chunk is read: its length, or 0 if it is a duplicate. */
   credit: number;
 }
 

@@ -32,7 +32,7 @@ export function drawFaults(random: SimulatedRandom, options: DrawOptions): Fault
   const faults = chosen.flatMap((kind) => {
     const own = random.fork(`kind/${kind}`);
     const [low, high] = PER_TEN_SECONDS;
-    const everyMs = 10_000 / (low * (high / low) ** own.next()); // low and high frequencies are equally likely
+    const everyMs = 10_000 / (low * (high / low) ** own.next()); // the frequency is uniform on a log scale
     const stretch: Fault[] = [];
     for (let atMs = own.between(0, everyMs); atMs < forMs; atMs += own.between(0, 2 * everyMs)) {
       stretch.push(drawFault(own, kind, Math.round(atMs), nodes, loser));
@@ -56,7 +56,7 @@ function drawFault(
     : on === "some"
     ? some(random, [...Array(nodes).keys()], 1, nodes - 1)
     : [victim];
-  // Short and long durations are equally likely, so a node sometimes returns before the others notice that it was away.
+  // Draw on a log scale, so that short faults are common: a node may then return before others notice it was away.
   const lastsMs = Math.round(shortest * (longest / shortest) ** random.next());
   const rounded = Number(random.between(low, high).toPrecision(4));
   const amount = Math.min(high, Math.max(low, rounded)); // rounding may lead out of the range

@@ -146,7 +146,7 @@ export class Benchmark {
     return left;
   }
 
-  /** Run a task for each of `count` keys, several at a time. `done` is what happened to the keys, such as "written". */
+  /** Run a task for each of `count` keys, several at a time. `done` ends the progress text: "5 of 9 keys written". */
   async #each(count: number, done: string, task: (number: number) => Promise<void>): Promise<void> {
     const whole = count.toLocaleString("en");
     let finished = 0;

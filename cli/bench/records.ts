@@ -2,7 +2,7 @@ import type { Random } from "../../actors/runtime/environment.ts";
 import { zipf } from "./zipf.ts";
 
 const KEY_DIGITS = 9;
-/** Each value is a random part of a buffer of random bytes. The buffer is longer than a value by this much. */
+/** Benchmark values are slices of one random buffer. Each slice starts at a random offset below this number. */
 const NOISE_BYTES = 1 << 16;
 
 export class Records {
@@ -27,7 +27,7 @@ export class Records {
     return this.key(zipf(this.count, () => this.random.next()));
   }
 
-  /** Returns one of the keys, mostly a new one. The last `pending` keys are left out: they may not be written yet. */
+  /** Returns a random key, most often a recent one. Skips the newest `pending` keys, which may not be written yet. */
   latest(pending: number): Uint8Array {
     const written = Math.max(1, this.count - pending);
     return this.key(written - 1 - zipf(written, () => this.random.next()));

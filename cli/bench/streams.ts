@@ -31,7 +31,7 @@ export class Streams {
   /** Maps each kind of request to the results since the last call of {@link Streams.take}. */
   outcomes = new Map<string, Outcomes>();
   readonly #beganAt: number;
-  /** How many requests have been given a time at which they are due. Without a rate this stays 0. */
+  /** How many requests have been scheduled so far to meet the target rate. Stays 0 if there is no target rate. */
   #planned = 0;
   #sent = 0;
   #inFlight = 0;
@@ -57,7 +57,7 @@ export class Streams {
       const dueAt = this.#beganAt + this.#planned++ * 1000 / this.perSecond;
       const waitMs = dueAt - this.clock.now();
       if (waitMs <= 0) begin(dueAt);
-      // A timer is often a millisecond late. The cluster does not cause this delay, so the latency begins after it.
+      // Measure the latency from when the timer fires, not from `dueAt`: a late timer is not the cluster's fault.
       else this.clock.after(waitMs, () => this.#isOver || begin(this.clock.now()));
     };
     const ended: Ended = (operation, failure) => {

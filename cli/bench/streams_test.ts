@@ -7,7 +7,7 @@ function answering(clock: FakeClock, latencyMs: () => number, failure: string | 
   return (ended: Ended) => void clock.after(latencyMs(), () => ended("read", failure));
 }
 
-Deno.test("streams: without a rate, each stream sends its next request when the last one is answered", async () => {
+Deno.test("benchmark: with no target rate, a client sends its next request when the last one is answered", async () => {
   const clock = new FakeClock();
   const streams = new Streams(clock);
   for (let stream = 0; stream < 3; stream++) streams.add(answering(clock, () => 5));
@@ -22,7 +22,7 @@ Deno.test("streams: without a rate, each stream sends its next request when the 
   assertEquals(streams.outcomes.get("read")!.latencies.count, 3);
 });
 
-Deno.test("streams: with a rate, latencies count from the time at which requests are due", async () => {
+Deno.test("benchmark: with a target rate, latency is measured from when a request was due", async () => {
   const clock = new FakeClock();
   const streams = new Streams(clock, 100);
   let answerMs = 1;
@@ -40,7 +40,7 @@ Deno.test("streams: with a rate, latencies count from the time at which requests
   assertEquals(streams.overdue, 0);
 });
 
-Deno.test("streams: requests that are due and were never sent are counted", async () => {
+Deno.test("benchmark: requests that were due but never sent are counted", async () => {
   const clock = new FakeClock();
   const streams = new Streams(clock, 100);
   streams.add(answering(clock, () => 100)); // a tenth of the rate
@@ -48,7 +48,7 @@ Deno.test("streams: requests that are due and were never sent are counted", asyn
   assert(Math.abs(streams.overdue - 90) <= 1, String(streams.overdue));
 });
 
-Deno.test("streams: failures are counted by code, with a pause after each", async () => {
+Deno.test("benchmark: failures are counted by error code, and a pause follows each", async () => {
   const clock = new FakeClock();
   const streams = new Streams(clock);
   streams.add(answering(clock, () => 0, "overloaded"));

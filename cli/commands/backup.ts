@@ -91,9 +91,9 @@ export interface Part {
   readonly member: { readonly node: string; readonly address: string } & BackupOutcome;
   /** The epochs of the member's ring before and after the backup. */
   readonly epochs: readonly number[];
-  /** Whether no partition of the member was known to lack writes when its backup began. */
+  /** True if, as far as the member knew, its partitions had all acknowledged writes when its backup began. */
   readonly isWhole: boolean;
-  /** The ids of the members for which this member still kept hints when its backup began. */
+  /** The ids of the members for which this member still held undelivered writes (hints) when its backup began. */
   readonly owes: readonly string[];
 }
 
@@ -174,7 +174,7 @@ export function combine(
     complete: saved.length === members.length && missing + unsure === 0 && !ringChanged,
     partitions: owners.length,
     missing,
-    /** How many partitions may lack their latest acknowledged writes, because too few of their owners had all data. */
+    /** How many partitions may lack acknowledged writes, because too few of their owners saved a complete copy. */
     unsure,
     /** Whether the ring changed during the backup. Then the parts belong to different versions of the ring. */
     ringChanged,

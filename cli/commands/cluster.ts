@@ -90,7 +90,7 @@ function welcome(
 ): string {
   const denamo = invocation();
   const [port, last] = [nodes[0]!, nodes.at(-1)!].map(({ address }) => address.split(":").at(-1)!);
-  // Seeds to restart the last node with. Without seeds, it would found a new cluster if it had lost its data.
+  // Addresses for the printed command that restarts the last node. Without them, an empty node founds a new cluster.
   const seeds = nodes.slice(0, -1).map(({ address }) => address).join();
   const lines = [
     "",

@@ -114,7 +114,7 @@ function otherAuthorities(variables: Readonly<Record<string, string>>): string |
     `${name} is set: its authorities could issue certificates that look like a node's; start denamo without it`;
 }
 
-/** Returns an error message if the node would start empty, although data of a stopped node is next to its directory. */
+/** Returns an error message if the default data directory is missing, but a stopped node has one for another port. */
 async function wrongDirectory(
   flags: Readonly<Record<string, unknown>>,
   config: settings.Config,

@@ -162,7 +162,7 @@ export const storageDump = command({
   },
 });
 
-/** Returns the key as clients know it. For an item of a key, also returns the type and the name of the item. */
+/** Decode a stored key to the client's key. For an item, such as a Redis hash field, also returns its type and name. */
 function namesOf({ key: stored }: DumpedKey): Record<string, string> {
   const { key, item } = readStoredKey(stored) ?? { key: stored };
   const [type] = Object.entries(ITEM_TYPES).find(([, type]) => type === item?.type) ?? [String(item?.type)];

@@ -81,7 +81,7 @@ async function exportAll(client: NodeClient, prefix: string, context: Context, o
   return sum;
 }
 
-/** A key to export, or one of its items (named values). `found` is absent for a key: its values are read later. */
+/** A key to export, or an item such as a Redis hash field. Only items have `found`: a key's values are read later. */
 interface Listed extends ExportedName {
   readonly found?: GetResult;
 }

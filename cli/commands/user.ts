@@ -61,7 +61,7 @@ async function setPassword(
   }
   const { random } = await context.environment();
   const password = random.bytes(PASSWORD_BYTES).toBase64({ alphabet: "base64url" });
-  // Write the file first. If this fails, the user keeps the old password.
+  // Write the file before changing the password, so that a failed write leaves the old password valid.
   terminal.writeSecret(path, `${JSON.stringify({ user: name, password, authority })}\n`);
   try {
     accepted(await client.admin("changeUser", { name, rights, password }, CHANGE));

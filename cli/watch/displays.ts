@@ -6,7 +6,7 @@ import type { Terminal } from "../terminal.ts";
 import type { Look, Observer } from "./observer.ts";
 import { drawPage, lineOf, timeOf } from "./page.ts";
 
-/** Without a window, the state of the cluster is printed this often. Events are printed at once. */
+/** When not in full-screen mode, `denamo watch` prints the cluster's state this often, and each event at once. */
 const LINE_MS = 10_000;
 
 /** Prints the state of the cluster at intervals, and a line for each event. */

@@ -13,7 +13,7 @@ const PATIENCE_MS = 2_000;
 /** How many members are asked at the same time if the one that answered last is silent. */
 const MOST_ASKED = 10;
 const SAMPLES = 60;
-/** The speed of a membership change is measured over the last half minute, and is unknown in the first five seconds. */
+/** A membership change's speed is averaged over the last `WINDOW_MS`. It is unknown during the first `LEAST_MS`. */
 const WINDOW_MS = 30_000, LEAST_MS = 5_000;
 
 /** The cluster at one moment. */

@@ -1,4 +1,4 @@
-/** The texts that `denamo watch` shows: a page that fits the window, or single lines if there is no window. Pure. */
+/** Pure functions that format the output of `denamo watch`: a full-screen page, or single lines. */
 
 import { showVerdict } from "../commands/health.ts";
 import { clusterInWords, liveness } from "../commands/views.ts";
@@ -21,7 +21,7 @@ export interface Page {
 const SILENT_MS = 2_500;
 /** At least this many of the latest events are shown. */
 const EVENT_LINES = 3;
-/** The width of the name in a row of figures, and of the text between the name and the chart. */
+/** Each row of statistics has a name, then numbers, then a chart. These are the widths of the first two parts. */
 const NAME_COLUMNS = 10, FIGURE_COLUMNS = 46;
 
 /** Returns the lines of the window, and how many rows of the table are hidden above the visible ones. */

@@ -30,7 +30,7 @@ import { remaining } from "../wire/control_codec.ts";
 import type { Frame } from "../wire/frame.ts";
 import { DONE, FAILED, GOT } from "../wire/messages/requests.ts";
 
-/** Each of these answers raises the limit of requests under way on its connection; see `Window`. */
+/** Answers to reads and writes. Each one lets the client have more requests under way on that connection. */
 const COUNTED: ReadonlySet<number> = new Set([GOT.number, DONE.number, FAILED.number]);
 
 /**
@@ -42,7 +42,7 @@ const PATIENCE_MIN_MS = 160;
 const PATIENCE_MAX_MS = 1_000;
 /** How often the client asks which members own the partitions. The owners keep changing for a while after a join. */
 const RING_MS = 30_000;
-/** If the client's regular check comes this much too late, this process was suspended or busy. */
+/** If the client's timer fires more than this late, the client assumes that its process was suspended or busy. */
 const HELD_UP_MS = 200;
 
 /** The calls of one client that are under way. */
@@ -200,7 +200,7 @@ export class Calls {
     }
   }
 
-  /** Called when the members have changed. Asks soon which of them own the partitions. */
+  /** Called when the members have changed. The client will soon ask a node who owns the partitions now. */
   onMembers(): void {
     this.#askForRingAt = 0;
   }
@@ -214,8 +214,8 @@ export class Calls {
   }
 
   /**
-   * Called when a search has found no node. Requests for keys keep waiting for a node until their deadline. All other
-   * requests are for one particular node, so they fail at once.
+   * Called when the client has failed to connect to any node. Requests for keys keep waiting for a node until their
+   * deadline. All other requests are for one particular node, so they fail at once.
    */
   onNoneFound(reason: string): void {
     for (const pending of [...this.#stranded]) {
@@ -243,8 +243,8 @@ export class Calls {
     this.#hedges.observe(now - pending.sentAt);
     link.onServed();
     for (const { link, afterMs } of pending.refusals) link.onFault(now, afterMs);
-    // Other nodes have received this call too, and have not answered yet. Count this as a fault of each of them, except
-    // for silent nodes, which the client avoids anyway.
+    // Some nodes received this call too, but were slower and have not answered yet. Count a fault for each of them,
+    // except for silent nodes, which the client avoids anyway.
     for (const slow of pending.awaited) if (this.fitnessOf(slow) < FITNESS.silent) slow.onFault(now, 0);
     this.#finish(pending, outcome);
   }
@@ -362,7 +362,7 @@ export class Calls {
     this.#end(pending, failure ?? lateness ?? refusals.at(-1)?.failure ?? this.#idleness());
   }
 
-  /** Returns the failure of a call that was never sent. */
+  /** Returns why a call was never sent: no node is connected, or all nodes are busy with earlier calls. */
   #idleness(): ClientFailure {
     return this.#links.open.length === 0
       ? definitely("connect", this.#links.whyNone)

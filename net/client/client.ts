@@ -37,7 +37,7 @@ export class Client implements AsyncDisposable {
   /** The first of the given addresses. {@link Client.ping} and {@link Client.admin} always use this node. */
   readonly address: string;
   readonly #calls: Calls;
-  /** Calls to the node at `address`. The same object as `#calls` if the client uses no other node. */
+  /** Sends `ping` and `admin` calls to the node at `address`. The same as `#calls` if no other node is used. */
   readonly #operator: Calls;
   readonly #requests: Requests;
   readonly #verbs: Verbs;
@@ -59,7 +59,7 @@ export class Client implements AsyncDisposable {
    * process alive: write `await using`, or call `close`. Rejects with code `connect` if no node can be reached.
    */
   static async connect(addresses: string | readonly string[], options: ConnectOptions = {}): Promise<Client> {
-    // A text from a variable or a file may contain several addresses, and a line end.
+    // A string read from an environment variable or a file may contain several addresses and end with a newline.
     const all = typeof addresses === "string"
       ? addresses.split(/[,\s]+/).filter((address) => address !== "")
       : addresses;
@@ -136,9 +136,9 @@ export class Client implements AsyncDisposable {
 
   /**
    * Add a number to a key, and return the new number. A missing key counts as 0, and `amount` may be negative or a
-   * fraction. Concurrent increments all count, also while nodes cannot reach each other; then two clients may get the
-   * same number. If the call fails and its `definite` is false, the number may have been incremented: repeat the call
-   * only if `amount` may count twice.
+   * fraction. No concurrent increment is lost. But while nodes cannot reach each other, two calls may return the same
+   * sum. If the call fails and its `definite` is false, the amount may have been added: repeat the call only if adding
+   * it twice does no harm.
    */
   async increment(key: Bytes, amount = 1, options: CallOptions = {}): Promise<number> {
     checkOptions("increment", options);

@@ -1,4 +1,4 @@
-/** The decision functions of the client. They are pure. A test plants a bug by replacing one of them. */
+/** Pure functions that make the client's decisions. A test can replace one with a faulty version to simulate a bug. */
 
 import type { Environment } from "../../actors/runtime/environment.ts";
 import type { ClientErrorCode, ClientFailure } from "./errors.ts";
@@ -34,7 +34,7 @@ export interface ClientSettings {
   readonly core: ClientCore;
 }
 
-/** The client waits this much longer than the deadline, because a node reports `timeout` only at the deadline. */
+/** The client waits this long past a call's deadline, so that the node's `timeout` answer has time to arrive. */
 const GRACE_MS = 250;
 
 function isOverdue(deadline: number, isSent: boolean, now: number): boolean {

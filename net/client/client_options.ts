@@ -36,7 +36,7 @@ export interface ConnectOptions {
   readonly authority?: string;
   /** Time, random numbers and sockets. Default: the real ones. */
   readonly environment?: ClientEnvironment;
-  /** Only for tests that plant bugs: functions that replace decision functions of the client. */
+  /** Only for tests: replaces functions that make the client's decisions, to simulate a bug. */
   readonly core?: Partial<ClientCore>;
 }
 
@@ -74,7 +74,7 @@ export interface SetOptions extends CallOptions {
 
 /** Options of `delete`. */
 export interface DeleteOptions extends Omit<SetOptions, "ttlMs" | "expiresAtMs" | "contentType"> {
-  /** The context of an earlier read or write: deletes only the values of that call. Default: deletes all values. */
+  /** The context of an earlier read or write: deletes only the values read or written then. Default: all values. */
   readonly context?: Uint8Array | null;
 }
 

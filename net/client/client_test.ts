@@ -128,7 +128,7 @@ Deno.test("connect accepts several addresses in one text, with commas, spaces an
   await simulation.complete(client.ping());
 });
 
-Deno.test("if the first address of a client does not answer, ping and admin calls fail at once, and others use the next node", async () => {
+Deno.test("if a client's first node is unreachable, ping and admin calls fail at once, but a write goes to the next node", async () => {
   const { simulation, nodes } = await cluster(2);
   share(nodes);
   const environment = simulation.environment("c");

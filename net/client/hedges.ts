@@ -38,7 +38,7 @@ export class Hedges {
     return Math.max(LEAST_MS, this.#slowMs);
   }
 
-  /** Take one read from the budget. Returns false if no read may be sent to a second node now. */
+  /** Whether a slow read may also be sent to a second node now. If so, counts it against the limit for such reads. */
   take(): boolean {
     if (this.#budget < 1) return false;
     this.#budget--;

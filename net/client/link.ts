@@ -8,10 +8,10 @@ import type { Window } from "../wire/window.ts";
 
 /** While calls are under way, the client checks its calls and nodes this often. */
 export const BEAT_MS = 20;
-/** If a node owes answers and sends nothing during this many checks, the client closes the connection. */
+/** The client closes a connection if the node owes answers but sends nothing for this many times {@link BEAT_MS}. */
 const GIVE_UP_BEATS = 3_000 / BEAT_MS;
 
-/** The client avoids a node after this many calls in a row that were late, or that only other nodes could serve. */
+/** The client avoids a node that was too slow, or failed where another node succeeded, this many times in a row. */
 const MOST_FAULTS = 3;
 /** How long a node with too many faults is avoided. Each further fault doubles the time, up to `REST_MAX_MS`. */
 const REST_MIN_MS = 1_000;
@@ -25,7 +25,7 @@ export const FITNESS = {
   fit: 0,
   /** No problem is known, but the node is outside the client's zone, and that zone has members. */
   far: 1,
-  /** The client avoids the node for a while, because of its faults. */
+  /** The client avoids the node for a while, because it was too slow or failed to serve recent calls. */
   resting: 2,
   /** The node owes answers and sends nothing. */
   silent: 3,
@@ -39,9 +39,9 @@ export class Link {
   inFlight = 0;
   /** The client sends no more calls to the node, and closes the connection after the last answer. */
   isRetired = false;
-  /** The client gives up this node as soon as it is connected to enough other nodes. */
+  /** The client disconnects from this node as soon as it is connected to enough other nodes. */
   isTemporary = false;
-  /** During how many checks in a row the node has owed answers and sent nothing. */
+  /** How many of the client's periodic checks in a row found that the node owed answers and had sent nothing. */
   #quietBeats = 0;
   #heardAt = 0;
   #faults = 0;
@@ -109,7 +109,7 @@ export class Link {
     }
   }
 
-  /** Record a fault of the node; see {@link MOST_FAULTS}. `afterMs`: how long the node took to refuse the call. */
+  /** Record that the node was too slow or failed to serve a call. `afterMs`: how long it took to refuse the call. */
   onFault(nowMs: number, afterMs: number): void {
     const often = ++this.#faults < MOST_FAULTS ? 0 : REST_MIN_MS * 2 ** (this.#faults - MOST_FAULTS);
     const late = afterMs < LATE_MS ? 0 : 10 * afterMs;

@@ -22,9 +22,9 @@ import { readMessage } from "../wire/messages/message.ts";
 const MOST_LINKS = 3;
 /** The head start: how long a node has to answer before the next one is tried, too. */
 const HEAD_START_MS = 100;
-/** The longest pause between searches while a call waits for a node. Each failed search doubles the pause. */
+/** The longest pause between attempts to connect while a call waits for a node. Each failure doubles the pause. */
 const NEEDED_MAX_MS = 500;
-/** The longest pause between searches while no call waits. */
+/** The longest pause between attempts to connect to more nodes, while no call waits for a node. */
 const SPARE_MAX_MS = 5_000;
 
 export class Links {
@@ -109,7 +109,7 @@ export class Links {
     this.closeRetired();
   }
 
-  /** Close the connections to retired nodes that owe no answers. */
+  /** Close the connections that the client no longer uses for new calls, if all their calls are answered. */
   closeRetired(): void {
     for (const { isRetired, inFlight, channel } of this.open) {
       if (isRetired && inFlight === 0) channel.close("not needed any more");
@@ -154,7 +154,7 @@ export class Links {
     );
   }
 
-  /** Connect to the wanted addresses one after the other. Returns all attempts; some may still run. */
+  /** Try to connect to each address for which `isWanted` is true, in order. Returns the attempts; some may run on. */
   async #tryAll(addresses: readonly string[], isWanted: (one: string) => boolean): Promise<Promise<void>[]> {
     const attempts: Promise<void>[] = [];
     for (const address of addresses) {
@@ -200,8 +200,8 @@ export class Links {
       channel.close(problem);
       throw new NetworkError("failed", problem);
     }
-    // Many clients may be given the same first address. To spread them over all nodes, a client keeps its first node
-    // only as often as a random choice would have picked that node.
+    // Many clients may be given the same first address. So that they do not all stay on that node, a client keeps it
+    // only with the probability `MOST_LINKS` / number of nodes to choose from.
     const equals = this.#near.has(node.address) ? this.#near.size : this.#known.length;
     const isChosen = this.open.length > 0 || random.next() * equals < MOST_LINKS;
     link.isTemporary = !isChosen;

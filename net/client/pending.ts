@@ -49,11 +49,11 @@ export class Pending {
   inDoubt = false;
   /** Whether a connection broke before its node answered this call. */
   isLoose = false;
-  /** The failure that is held back until the deadline; see `#fail` in `calls.ts`. */
+  /** A failure that is reported only at the deadline, because until then a node may still execute this `set`. */
   failure: ClientFailure | null = null;
 
   constructor(
-    /** The number of the call, which is the same on every connection. */
+    /** The id of the call. The client uses the same id for every node to which it sends the call. */
     readonly number: number,
     readonly call: Call<{ readonly ok: true }>,
   ) {}

@@ -15,7 +15,7 @@ function line(...kinds: readonly TurnKind[]): { turns: Turns; begun: string[]; w
   return { turns, begun, withdraw };
 }
 
-Deno.test("turns: reads run at the same time, a write runs alone, and all calls begin in order", () => {
+Deno.test("on one key, a client runs reads together and writes alone, and starts all calls in order", () => {
   const { turns, begun } = line("read", "read", "write", "read", "read", "write");
   assertEquals(begun, ["read0", "read1"]);
   turns.end("k", "read");
@@ -29,7 +29,7 @@ Deno.test("turns: reads run at the same time, a write runs alone, and all calls 
   assertEquals(begun.slice(5), ["write5"]);
 });
 
-Deno.test("turns: if a waiting write gives up, the reads behind it begin", () => {
+Deno.test("if a client's queued write is aborted, the reads queued behind it begin", () => {
   const { begun, withdraw } = line("read", "write", "read");
   withdraw[1]!();
   assertEquals(begun, ["read0", "read2"]);
@@ -38,7 +38,7 @@ Deno.test("turns: if a waiting write gives up, the reads behind it begin", () =>
   assertEquals(begun, ["read0", "read2"]);
 });
 
-Deno.test("turns: calls on different keys do not wait for each other", () => {
+Deno.test("a client's calls on different keys do not wait for each other", () => {
   const { turns, begun } = line("write");
   assertEquals(turns.ask("other", "write", () => {}), null);
   assertEquals(begun, ["write0"]);

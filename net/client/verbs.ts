@@ -35,7 +35,7 @@ export type Merge = (values: readonly Uint8Array[], found: GetResult) => Bytes |
 /** A request for one page of a listing, without the fields that `#list` adds. */
 type Page<T> = Omit<T, "most" | "timeoutMs">;
 
-/** Requests are repeated after these errors. `timeout` is one, because a node that was suspended sends it too early. */
+/** Requests are retried after these errors. That includes `timeout`: a node that was suspended may report it early. */
 const PASSING: ReadonlySet<ClientErrorCode> = new Set(["overloaded", "ring-changing", "timeout"]);
 /** After `too-many-siblings`, an update reads the key again and replaces all siblings. */
 const PASSING_FOR_UPDATE: ReadonlySet<ClientErrorCode> = new Set([...PASSING, "too-many-siblings"]);
@@ -114,7 +114,7 @@ export class Verbs {
     const failure = validateTimeout(options.timeoutMs);
     if (failure) return failure;
     const callMs = timeoutOf(options);
-    // The node may use half of the time. The rest is for another node if the first one fails.
+    // Give the first node at most half of the call's time, so that there is time to ask another node if it fails.
     const timeoutMs = Math.ceil(Math.min(callMs, LIMITS.defaultDeadlineMs) / 2);
     const deadline = this.environment.clock.now() + callMs;
     let reason: ClientFailure | null = null;
@@ -162,7 +162,7 @@ export class Verbs {
     return { ...options, timeoutMs: Math.max(1, deadline - this.environment.clock.now()) };
   }
 
-  /** Run a call in its turn (see `turns.ts`). Repeat it while it fails with one of the codes in `passing`. */
+  /** Run a call after earlier conflicting calls on its key. Repeat it while it fails with a code in `passing`. */
   async #inTurn<T extends { readonly ok: true }>(
     key: Uint8Array,
     kind: TurnKind,
@@ -202,8 +202,8 @@ export class Verbs {
   }
 
   /**
-   * Call `start` with a function, and wait. Resolves to `done` when that function is called or if `start` returns null,
-   * to `late` at the time `until`, and to `aborted` when the caller aborts.
+   * Wait until the callback given to `start` is called (`done`), the time `until` has come (`late`), or the caller
+   * aborts (`aborted`). `start` returns a function that cancels the wait, or null if there is nothing to wait for.
    */
   #wait(
     until: number,
@@ -227,7 +227,7 @@ export class Verbs {
   }
 }
 
-/** Throw if `merge` has returned a promise. If nobody handled its rejection, the process would end. */
+/** Throw if `merge` has returned a promise. Also catch its rejection, which would otherwise end the process. */
 function refusePromise(merged: unknown): void {
   if (typeof merged !== "object" || merged === null || !("then" in merged)) return;
   Promise.resolve(merged).catch(() => {});

@@ -30,15 +30,15 @@ const SIMULATED_RESERVE_BYTES = 16 * 1024;
 
 /** How long a task of {@link Cluster.run} may take by default, in simulated time. */
 const RUN_LIMIT_MS = 3_600_000;
-/** Longer sleeps do not count towards {@link RUN_LIMIT_MS}. Shorter ones do, so that an endless loop fails. */
+/** Sleeps of at least this length do not count towards a task's time limit. Shorter ones do, so polling loops end. */
 const LONG_SLEEP_MS = 60_000;
 /** {@link Cluster.run} rejects if, for this long, nothing was scheduled that could let its task continue. */
 const IN_VAIN_MS = 600_000;
 /** How often {@link Cluster.run} checks whether its task is stuck or has exceeded its time limit. */
 const LOOK_MS = 10_000;
-/** Names of simulated machines without a node. {@link Cluster.sleep} and the nemesis use their clocks. */
+/** Two simulated machines that run no node. They provide the clocks for {@link Cluster.sleep} and for faults. */
 const SLEEPER = "sleeper", NEMESIS = "nemesis";
-/** With the default, 256 partitions, comparing the replicas would take half of the time of a simulation. */
+/** Simulations use fewer partitions than the default of 256, with which anti-entropy would take half of their time. */
 const SIMULATED_PARTITIONS = 64;
 
 /** How many of the last faults an error message lists. */
@@ -67,7 +67,7 @@ export class Cluster implements AsyncDisposable {
   readonly #directory: string | null;
   readonly #store: string;
   readonly #machines: Machine[] = [];
-  /** Whether nodes start with all addresses as seeds. Nodes with new addresses may not find each other otherwise. */
+  /** Whether each node starts with all others as seeds, so that nodes whose addresses changed find each other. */
   #isSeeded = false;
   readonly #nemesis: Nemesis | null;
   #isTroubled = false;

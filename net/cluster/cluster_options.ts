@@ -12,15 +12,15 @@ export interface ClusterOptions {
   /** The seed of a simulation. Absent: the cluster uses the real clock and loopback sockets. */
   readonly seed?: number;
   /**
-   * The faults in a simulation, from the first `Cluster.run` until `Cluster.heal`: either a timetable, or a list of
-   * kinds, whose times the seed decides. Default: none.
+   * The faults in a simulation, from the first `Cluster.run` until `Cluster.heal`: either faults with fixed times, or
+   * kinds of faults, which then happen at random times. Default: none.
    */
   readonly faults?: readonly FaultKind[] | readonly Fault[];
   /** The number of simulated machines. Default: as many as `nodes`. Nodes on additional machines can join later. */
   readonly machines?: number;
   /** Options of every node. The cluster chooses ports and paths itself. */
   readonly node?: Omit<NodeOptions, "host" | "port" | "advertise" | "seeds">;
-  /** Functions that replace decision functions of the nodes, to plant bugs. They can differ for each node `index`. */
+  /** Replaces functions that make the nodes' decisions, to simulate bugs. May differ for each node `index`. */
   readonly cores?: NodeCores | ((index: number) => NodeCores);
   /** Options of every client. */
   readonly client?: Omit<ConnectOptions, "environment">;

@@ -12,7 +12,7 @@ export const SIMULATED_PATH = "data";
 const HINTS = hintsDirectory(SIMULATED_PATH), JOURNAL = journalDirectory(SIMULATED_PATH);
 /** The port of the first simulated node. The others have the next ports. */
 const FIRST_PORT = 3001;
-/** The fault `move` switches between two addresses of a node. This is the distance between their ports. */
+/** The fault `move` changes a node's port: it adds this number, and the next `move` subtracts it again. */
 const MOVED_PORTS = 1000;
 
 /** A machine and its node, which faults can stop or damage. The object stays the same when the node restarts. */
@@ -26,7 +26,7 @@ export class Machine {
   moves = 0;
   /** Whether the node ended because it is no longer a member. */
   isRemoved = false;
-  /** Whether the nemesis must start the node if it is down. */
+  /** Whether the node must be started again if it is down, for example after a fault has killed it. */
   isWanted = false;
   starting: Promise<void> | null = null;
   #starts = 0;
@@ -81,7 +81,7 @@ export class Machine {
     }
   }
 
-  /** End the process that belongs to start number `starts` of the node. The process of a later start keeps running. */
+  /** Kill the node's process, unless the node was started again after its start number `starts`. */
   #endProcess(starts: number): void {
     if (this.#starts === starts) this.cluster.simulation!.killNode(this.name);
   }

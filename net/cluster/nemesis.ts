@@ -153,7 +153,7 @@ export class Nemesis {
     if (nodes.length === 0 && on !== "all") return;
     // Skip the fault if a node has not joined yet: it has no data to lose, and no backup of its journal for a repair.
     if (loses && !losersOf({ kind, nodes }).every((node) => node.isMember)) return;
-    if (kind === "ring" && this.nodes.length < 4) return; // all nodes are neighbours, so the fault would cut nothing
+    if (kind === "ring" && this.nodes.length < 4) return; // in a ring of up to 3 nodes, there is no link to cut
     this.#say(nodes, describeFault(fault), fault);
     // Count the fault, unless the simulated network or disk counts faults of its kind itself.
     if (unit !== "chance" && kind !== "delay" && kind !== "no-space") this.#world.countFault(kind);
@@ -247,7 +247,7 @@ export class Nemesis {
     if (kind === "replace" && heir) {
       return await this.#join(heir, () =>
         replace().catch(async (error) => {
-          // After `heal()`, do not cancel the change that is under way: it removes the lost node (seed 1760006807).
+          // After `heal()`, do not cancel the other change: it is the removal of a lost node (seed 1760006807).
           if (!this.isOver) await this.#cancelOther(error);
           throw error;
         }));
@@ -284,7 +284,7 @@ export class Nemesis {
     return error === null;
   }
 
-  /** If `error` reports another membership change, cancel that one. It may wait for a lost member for ever. */
+  /** If `error` says that another membership change is under way, cancel it: it may wait for ever for a lost node. */
   async #cancelOther(error: Error): Promise<void> {
     if (!error.message.includes("another membership change")) return;
     const other = this.nodes.find((node) => node.shouldRun && node.isServing);

@@ -48,7 +48,7 @@ export class Recovery {
     return states;
   }
 
-  /** Whether all `late` nodes are still waiting to join. This may take for ever, because a member may not vote. */
+  /** Whether all `late` nodes, which do not serve yet, are still trying to join and are not members. */
   async #areStrangers(late: readonly (readonly [index: number, state: string])[]): Promise<boolean> {
     const serving = this.machines.findIndex(({ node }, index) =>
       node && late.every(([other]) => other !== index)

@@ -26,7 +26,7 @@ export interface Admission {
   readonly log: Log;
 }
 
-/** Returns the user of the request; null if nobody has to log in. @throws {HttpError} if the request is not allowed */
+/** Returns the request's user; null if no login is required. @throws {HttpError} if the request is not allowed */
 export function admit(request: HttpRequest, admission: Admission): User | null {
   const { headers, isLocal, isEncrypted, method } = request;
   const { host = "", origin, authorization, "sec-fetch-site": site = "none" } = headers;

@@ -142,7 +142,7 @@ export async function answerTo(
     const answer = await route.answer({ request, user, item, query: readQuery(query, route.query ?? {}) });
     const { begin } = answer;
     if (user === null || begin === undefined) return answer;
-    // A stream sends no more events after its user was changed or removed. Later the port closes the silent connection.
+    // Send no more events once the user's account is changed or removed. The idle connection then times out.
     return {
       ...answer,
       begin: (send) =>

@@ -27,13 +27,13 @@ export type Answerer = (request: HttpRequest) => HttpAnswer | Promise<HttpAnswer
 
 /** The time limits for the headers (and a TLS handshake), and for a whole request. */
 const REQUEST_LIMITS = { headersMs: 10_000, requestMs: 60_000 };
-/** An unused connection is closed after this time. */
+/** A keep-alive connection is closed if no new request begins within this time after the last answer. */
 const IDLE_MS = 60_000;
 /** A connection without any traffic is closed after this time, which is longer than any request may take. */
 const SILENT_MS = 90_000;
 /** How often `node:http` looks for requests that take too long. */
 const LOOK_MS = 1_000;
-/** The most bytes of headers. The context of a key can be long. */
+/** The most bytes of a request's headers. It is high because a header may carry a key's long version vector. */
 const HEADERS_BYTES = 128 * 1024;
 /** The most open connections. At this limit, each new connection closes an unused one. */
 const MOST_CONNECTIONS = 1_024;
@@ -214,7 +214,7 @@ export class HttpPort {
     try {
       const answer = await this.answer(request);
       const sizeBytes = answer.body?.length ?? 0;
-      // If memory is short, replace the answer to a GET by an error. After a write, the client must learn the result.
+      // If memory is short, answer a GET with an error. Never do so for a write: the client must learn its result.
       if (sizeBytes <= SMALL_BYTES || request.hold(sizeBytes) || request.method !== "GET") return answer;
       return failed(NO_MEMORY);
     } catch (error) {

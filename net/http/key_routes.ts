@@ -84,7 +84,7 @@ export function termsOf({ timeout, strict, ...more }: ValuesOf<typeof READ_TERMS
   };
 }
 
-/** `random` makes the boundaries between the parts of `multipart` answers. */
+/** The routes that read, write and delete a key. `random` generates the separators in `multipart` answers. */
 export function keyRoutes(
   requests: Pick<Requests, "get" | "put">,
   random: Pick<Random, "bytes">,
@@ -191,7 +191,7 @@ async function write(
         : `the key has a value with the entity tag ${tag}`;
       return failed({ code: "condition-failed", message, definite: true }, versionHeaders(found.context));
     }
-    // The write uses the context of this read. So it does not replace what other clients write after the read.
+    // Replace only the values that this read has found, and not values that other clients write after it.
     context ??= found.context;
   }
   const replaced = context === null ? { replace: true } : { context };

@@ -85,7 +85,7 @@ const AT = {
 
 const ADMIN_ONLY = "Only administrators may see this.";
 
-/** The requests for information that any member answers, and that have no body. */
+/** The administrative requests that only read, take no arguments, and can be sent to any member. */
 type Question = "status" | "health" | "clusterState" | "ring" | "partitions";
 
 export function nodeRoutes(operators: Operators): readonly Route[] {
@@ -160,10 +160,10 @@ export function nodeRoutes(operators: Operators): readonly Route[] {
   ];
 }
 
-/** The most bytes of a body with JSON. The largest value fits in as base64. */
+/** The most bytes of a body with JSON. This is enough for the largest value, encoded as base64. */
 export const JSON_BYTES = 2 * LIMITS.valueBytes;
 
-/** The most commas and opening brackets in a body with JSON. The largest batch has fewer. */
+/** The most commas and opening brackets in a JSON body. This limits parsing time, and allows the largest batch. */
 const JSON_PARTS = 16 * MOST_OPERATIONS;
 
 export async function readJson({ body }: HttpRequest): Promise<unknown> {

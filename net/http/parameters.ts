@@ -104,8 +104,8 @@ export function readQuery<P extends Parameters>(query: string, known: P): Values
 }
 
 /**
- * Split the target of a request into path and query. A proxy may send a whole URL: its scheme and host are left out.
- * Browsers shorten a path that ends with `.` or `..`. So `/v1/keys/?key=.` also means `/v1/keys/.`.
+ * Split the target of a request into path and query. A proxy may send a whole URL: its scheme and host are left out. A
+ * key may also be given as `/v1/keys/?key=KEY`, because browsers remove the keys `.` and `..` from a path.
  */
 export function splitTarget(target: string): { readonly path: string; readonly query: string } {
   const local = target.replace(/^https?:\/\/[^/?]*/i, "")

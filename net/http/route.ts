@@ -8,7 +8,7 @@ import type { Schema } from "./openapi.ts";
 
 export interface Call<P extends Parameters> {
   readonly request: HttpRequest;
-  /** Null if nobody has to log in: then everything is allowed. */
+  /** The user who sent the request. Null if no login is required: then everything is allowed. */
   readonly user: User | null;
   /** The last part of the path, percent-encoded. Empty if the path of the route is fixed. */
   readonly item: string;
@@ -74,7 +74,7 @@ export class Routes {
     if (item.includes("/")) throw refusal("not-found", `after ${beginning}, write each / as %2F`);
     const routes = this.#byPath.get(beginning);
     if (routes === undefined) {
-      // The search for similar paths could take a second for a very long path.
+      // Cut the path: for a very long one, finding a "did you mean" suggestion could take a second.
       const short = path.slice(0, 100);
       const help = didYouMean(short, this.#all.map((one) => one.path));
       throw refusal("not-found", `there is no ${short}${help || "; /v1/openapi.json describes all paths"}`);

@@ -14,9 +14,9 @@ import { answerOf } from "./openapi.ts";
 const MOST = 10, MEMORY_MS = 600_000;
 /** How long requests are traced after somebody has asked for the slowest requests. */
 const WANTED_MS = 30_000;
-/** How many requests to trace in a second. With more requests, nodes would drop steps before they are collected. */
+/** How many requests to trace per second. With more, nodes would discard old spans before this node fetches them. */
 const PER_SECOND = 10;
-/** How long after a request its steps are collected. Some replicas answer only after the request has ended. */
+/** How long after a request has ended its spans are fetched from the nodes, so that late replicas are included. */
 const LATE_MS = 200;
 const ASK = { timeoutMs: 2_000 };
 
@@ -52,7 +52,7 @@ export class SlowRequests {
     });
   }
 
-  /** Change the share of requests that are traced, to get {@link PER_SECOND}. Called once a second. */
+  /** Adjust the sampling rate, so that about {@link PER_SECOND} requests are traced per second. Runs every second. */
   adjust(): void {
     const { tracer, environment: { clock } } = this.context;
     if (this.#isExporting) return;

@@ -28,7 +28,7 @@ export function audit(
   const outcome = outcomeOf(reply);
   const isQuestion = !ADMIN_REQUESTS[kind].isChange || kind === "background" && request.set === null;
   if (isQuestion && outcome !== "forbidden") return;
-  // The log writes repeated lines only once and counts them. So leave out the details, which differ.
+  // Log a forbidden request without its details, so that repeated attempts give equal lines, which the log merges.
   const details = outcome === "forbidden"
     ? []
     : Object.entries(request).filter(([name]) => TOLD.includes(name));

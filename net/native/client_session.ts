@@ -218,7 +218,7 @@ export class ClientSession {
       const reply = kind === "items" && answer.ok
         ? { ...answer, reply: sealedItems(answer.reply as ListedItems | Failure, this.owner.seal) }
         : answer;
-      // The request may have been a join. So send the new list of members before the answer.
+      // The request may have changed the members. If so, send clients the new list before this answer.
       this.owner.tellAbout();
       this.#sendAdminReply(number, kind, reply);
       this.#wake?.();

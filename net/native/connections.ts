@@ -47,7 +47,7 @@ import { Tickets } from "../../actors/requests/tickets.ts";
  */
 const IDLE_CLIENT_MS = 1_000;
 
-/** While a node joins a cluster, it may refuse that cluster's members. It logs this only if it lasts this long. */
+/** A joining node may briefly refuse members of its new cluster. Such refusals are logged only after this time. */
 const JOINING_MS = 5_000;
 
 /** All connections that were accepted on one listening socket. */
@@ -174,7 +174,7 @@ export class Connections {
       const { channel, facts, isParting } = peer;
       if (now - channel.lastReadAt > LIMITS.peerSilentMs) channel.close("silent");
       const refused = validatePeer(facts, this.options.facts);
-      // Disconnect a peer only at the second tick after its removal, so that its requests can end first.
+      // Keep a removed peer connected until the next periodic check, so that its requests can end first.
       peer.isParting = refused?.code === "removed";
       if (refused && (isParting || !peer.isParting)) channel.close(refused.message);
     }
@@ -295,7 +295,7 @@ export class Connections {
 
   async #refuse(channel: Channel, { facts }: Hello, refused: Refused): Promise<void> {
     if (refused.code !== "cluster-id" || !this.#mayBeJoining()) {
-      // The log writes repeated lines only once and counts them. So leave out the port, which differs each time.
+      // Leave out the port, which differs each time, so that the log can merge repeated refusals into one line.
       const who = { remote: channel.host, ...(facts && { saysItIs: facts.address }) };
       this.context.log.info("refused a connection", { audit: "refusal", ...who, ...refused });
     }

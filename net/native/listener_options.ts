@@ -26,7 +26,7 @@ export type ListenerProtocol = PortProtocol & {
   tell: [Record<never, never>, void];
 };
 
-/** Decision functions of the listener. Tests replace one of them to simulate a bug. */
+/** Functions that make the listener's decisions. A test can replace one with a faulty version to simulate a bug. */
 export const LISTENER_CORE = {
   /** Creates the object that finds out when the requests on a connection were sent. */
   sendTimes: (): SendTimes => new ListeningEnd(),
@@ -50,7 +50,7 @@ export interface ListenerOptions {
   readonly onIntroduced?: (peer: Facts) => Promise<void>;
   /** Returns false if a user was changed or removed after logging in. */
   readonly isCurrent?: (user: User) => boolean;
-  /** The keys that protect contexts against forgery; see `context_seal.ts`. Default none. */
+  /** The keys that sign the causal contexts given to clients, so that clients cannot forge them. Default none. */
   readonly sealKeys?: () => readonly Uint8Array[];
   /** Counts the requests of clients, for the metrics. */
   readonly figures?: RequestFigures;

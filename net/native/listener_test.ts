@@ -316,7 +316,7 @@ Deno.test("FAULTS 16: clients that send random bytes, TLS or HTTP are disconnect
   assertEquals(node!.seen.length, 1);
 });
 
-Deno.test("a hello with a wrong magic number gets a refusal as its answer", async () => {
+Deno.test("a node refuses a handshake that has the wrong magic number", async () => {
   const { simulation } = await cluster(1);
   const connection = await dial(simulation, 1);
   const hello = HELLO_CLIENT.slice();

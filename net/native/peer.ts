@@ -34,7 +34,7 @@ export interface PeerOptions {
   readonly facts: NodeFacts;
   /** Called with what a member tells about itself, even if another member was expected at that address. */
   readonly onIntroduced?: (facts: Facts) => void;
-  /** Called for each event. `forgotten`: an earlier start of this node that only the member remembers. */
+  /** Called when a connection opens, breaks or is refused. `forgotten`: a start of this node that its disk lacks. */
   readonly onPeer?: (node: NodeId, event: PeerEvent, code?: string, forgotten?: ProcessLife | null) => void;
 }
 

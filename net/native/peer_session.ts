@@ -17,7 +17,7 @@ import type { ListenerOptions } from "./listener_options.ts";
 const STORES: ReadonlySet<string> = new Set(["replica_store", "hint_store"]);
 
 export class PeerSession {
-  /** Whether the peer was already removed from the cluster at the last `tick`. The next `tick` disconnects it. */
+  /** Whether the last periodic check found that the peer is no longer a member. The next check disconnects it. */
   isParting = false;
   /** The address of the peer's coordinator. */
   readonly #peer: Address;
@@ -45,7 +45,7 @@ export class PeerSession {
     if (result !== "sent") this.#bounce(envelope, result);
   }
 
-  /** If the peer does not read the pongs of this node, returns a promise that resolves when they are sent. */
+  /** If too many bytes wait to be sent to the peer, returns a promise that resolves when they are sent; else null. */
   pause(): Promise<void> | null {
     return this.channel.queuedBytes < LIMITS.clientOutputBytes ? null : this.channel.flushed();
   }

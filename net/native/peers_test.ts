@@ -456,7 +456,7 @@ Deno.test("FAULTS 56: connections of non-members are limited, and members can st
   assertEquals(peers, LIMITS.members + 1);
 });
 
-Deno.test("a node that is not a member is disconnected as soon as the member has the same ring", async () => {
+Deno.test("a non-member that connected with a newer ring is disconnected once this node has caught up", async () => {
   const simulation = new Simulation({ seed: 1 });
   const facts = { epoch: 1 };
   const epochs = {

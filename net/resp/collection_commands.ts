@@ -25,7 +25,7 @@ export interface CollectionCommand extends Pick<Command, "arity" | "isWrite" | "
   run(collection: Collection, parameters: Arguments, client: Session): Reply | Promise<Reply>;
 }
 
-/** Reading a whole collection may need much memory. So it counts as this many keys for {@link MOST_KEYS}. */
+/** A connection may use {@link MOST_KEYS} keys at once. Reading a whole collection counts as this many of them. */
 const ALL_ITEMS = MOST_KEYS / 4;
 /** A client may ask for at most this many random items if they may repeat (in Redis, a negative count). */
 const MOST_RANDOM = 1_000_000;

@@ -23,7 +23,7 @@ export interface Command {
   readonly arity: number;
   /** Absent if the command has no keys. */
   readonly keys?: Keys;
-  /** How many keys the command counts as, for the limit `MOST_KEYS` (`gather.ts`). Default: the number of its keys. */
+  /** The command's weight in the limit of keys that a connection may use at once. Default: its number of keys. */
   keyCount?(parameters: Arguments): number;
   /** Whether the command changes keys. */
   readonly isWrite?: boolean;

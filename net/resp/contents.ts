@@ -60,7 +60,7 @@ export async function expireKey(
   return isString ? isWritten : await someItem(client, key, ({ name }, items) => items.expire(name, expire));
 }
 
-/** Copy a key with its expiry. Returns null if `from` does not exist, and false if `to` must not be replaced. */
+/** Copy a key with its expiry. Returns null if `from` is missing, and false if `to` exists and `replaces` is false. */
 export async function copyKey(
   client: Session,
   from: Uint8Array,

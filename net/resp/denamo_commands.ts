@@ -23,7 +23,10 @@ function optionsIn(words: Arguments, known: readonly string[]): ReadonlyMap<stri
 
 function countIn(options: ReadonlyMap<string, Uint8Array>, name: "r" | "w") {
   const given = options.get(name);
-  return given === undefined ? {} : { [name]: integerIn(given) };
+  if (given === undefined) return {};
+  const count = integerIn(given);
+  if (count < 1) throw new ReplyError(`ERR ${name.toUpperCase()} must be at least 1`);
+  return { [name]: count };
 }
 
 async function get({ server, user }: Session, [key, ...words]: Arguments): Promise<Reply> {
@@ -39,7 +42,7 @@ async function put(
   words: Arguments,
 ): Promise<Reply> {
   const options = optionsIn(words, ["context", "r", "w"]);
-  countIn(options, "r"); // only checked: this write reads nothing
+  countIn(options, "r"); // validate the option R, although a write does not use it
   const given = options.get("context");
   const context = given === undefined ? undefined : fromHex(latin1(given));
   if (context === null) throw new ReplyError("ERR the context is damaged; send it as DENAMO.GET returned it");

@@ -33,7 +33,7 @@ export function isTimeOption(option: string): option is TimeOption {
   return Object.hasOwn(TIMES, option);
 }
 
-/** Returns when a key expires, in milliseconds since 1970. `least` is the smallest valid argument. */
+/** Convert the argument of an option such as `EX 60` to milliseconds since 1970. Throws if it is less than `least`. */
 export function expiryIn(
   { server }: Session,
   command: string,

@@ -151,7 +151,7 @@ export class Server {
 
   /**
    * Send a failure for each request whose deadline has passed. Disconnect clients that do not read their replies. When
-   * this node can no longer serve, disconnect all clients once, so that Sentinel clients go on with another node.
+   * this node can no longer serve, disconnect the current clients, so that Sentinel clients switch to another node.
    */
   sweep(): void {
     this.requests.coordinator.sweep();

@@ -25,7 +25,7 @@ import { type Call, findCommand } from "./table.ts";
 interface Place {
   reply: Reply | undefined;
   readonly sizeBytes: number;
-  /** How many keys the command counts as, for the limit {@link MOST_KEYS}. */
+  /** The command's weight in the limit of keys that a connection may use at once ({@link MOST_KEYS}). */
   readonly keyCount: number;
 }
 
@@ -203,7 +203,7 @@ export class Session {
     }
   }
 
-  /** Returns the reply to a command that has thrown an error. `writes` is {@link Session.writes} before the command. */
+  /** Turns a command's error into a reply. `writes`: how many changes this connection had made before the command. */
   #errorReplyOf(error: unknown, writes = this.writes): ReplyError {
     // The command has changed something before it failed. So the error must say that the command may have taken effect.
     if (error instanceof RequestFailed && this.writes > writes) return new RequestFailed(error.failure, true);
@@ -290,7 +290,7 @@ export class Session {
   }
 }
 
-/** Returns how many keys a command counts as, for the limit {@link MOST_KEYS}. */
+/** Returns a command's weight in the limit of keys that a connection may use at once ({@link MOST_KEYS}). */
 function keyCountOf(call: Call | ReplyError): number {
   if (call instanceof ReplyError) return 1;
   const { command, parameters, keys } = call;

@@ -89,7 +89,7 @@ export function rangeIn(
   return { select, withScores };
 }
 
-/** Read the lower end of a range (`side` is 1) or the upper end (-1). The result tells whether a member is inside. */
+/** Parse a range's lower bound (`side` is 1) or upper bound (-1). Returns a test whether a member is within it. */
 function boundIn(unit: "score" | "lex", argument: Uint8Array, side: 1 | -1): (member: Member) => boolean {
   const isOpen = argument[0] === OPEN;
   const rest = argument.subarray(1);

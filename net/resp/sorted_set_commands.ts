@@ -72,7 +72,7 @@ async function add(set: Collection, parameters: Arguments): Promise<Reply> {
 const withScores = (client: Session, members: readonly Member[]): Reply =>
   pairs(client, members.map(({ name, score }) => [name, new Double(score)]));
 
-/** Make a command that uses the members in a range. */
+/** Make a command such as ZRANGE, which selects a range of a sorted set. `use` turns the members into the reply. */
 function ranging(
   summary: string,
   kind: RangeKind,

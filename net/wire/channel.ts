@@ -12,7 +12,7 @@ import type { Version } from "./messages/handshake.ts";
 import { type Header, type Message, writeMessage } from "./messages/message.ts";
 import { DiallingEnd, type SendTimes } from "./sent_at.ts";
 
-/** If a write takes at least this long, it had to wait until the other side had room for more bytes. */
+/** A socket write that takes this long must have waited for the other side to read, which shows that it is alive. */
 const WAITED_MS = 1;
 
 /** A connection that reads and writes frames. They must be small during the handshake, until {@link Channel.open}. */
@@ -45,12 +45,12 @@ export class Channel {
     return `${host}:${port}`;
   }
 
-  /** See {@link Connection.user}. */
+  /** The user who has logged in on this connection; undefined if no login was required. */
   get user(): object | undefined {
     return this.#connection.user;
   }
 
-  /** See {@link Connection.takeTurns}. */
+  /** Mark this as a client's connection. When very many clients are busy, their connections are read in turn. */
   takeTurns(): void {
     this.#connection.takeTurns?.();
   }

@@ -219,7 +219,7 @@ Deno.test("message numbers are never changed or used again, so this list may onl
   assertEquals(SAMPLES.map(([message]) => message.number), MESSAGES.map(({ number }) => number));
 });
 
-Deno.test("the message `about` has no zones for a client that speaks protocol 3.0", () => {
+Deno.test("a node describes its cluster without zones to a client that speaks protocol 3.0", () => {
   const members = [{ address: "a:1", zone: "east" }, { address: "b:22", zone: "west" }];
   const bytes = bytesOf(ABOUT, { clusterId: null, refusing: "no", members }, 0);
   assertEquals(decodeUtf8(bytes.subarray(26)), "\0\x02\0\x03a:1\0\x04b:22no");

@@ -43,7 +43,7 @@ export class WireError extends Error {
 
 /** The size of a normal read buffer. A buffer stays in memory as long as any key or value in it is used. */
 export const BUFFER_BYTES: number = 64 * 1024;
-/** Keys and values up to this size are copied if they would keep a buffer over `BUFFER_BYTES` in memory. */
+/** Keys and values up to this size are copied out of an oversized read buffer, so that the buffer can be freed. */
 const SMALL_BYTES = 1024;
 
 /**

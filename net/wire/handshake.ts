@@ -57,7 +57,7 @@ export function validatePeer(theirs: Facts, own: NodeFacts): Refused | null {
     const message = `another process, at ${theirs.address}, uses this node's id ${own.nodeId}`;
     return { code: "duplicate-id", message };
   }
-  // A node with a newer ring may have become a member in that ring. So it may connect, to send that ring.
+  // Accept an unknown node if its ring is newer: it may have just joined, and must be able to send that ring.
   if (!own.isMember(theirs.nodeId) && theirs.epoch <= own.epoch) {
     const message = `node ${theirs.nodeId} is not in the ring of epoch ${own.epoch}`;
     return { code: "not-a-member", message };

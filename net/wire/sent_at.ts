@@ -75,7 +75,7 @@ export class DiallingEnd implements SendTimes {
   sentAt(stamp: number, nowMs: number): number {
     if (stamp === 0) return nowMs;
     const found = difference(stamp - 1, nowMs);
-    // A frame that was slower than earlier ones gives too small a difference between the clocks. Then keep the old one.
+    // A delayed frame makes the other clock seem less far ahead than it is. So keep the old estimate if it is larger.
     const least = (this.#aheadMs ?? found) - DRIFT * (nowMs - this.#heardAt);
     this.#aheadMs = difference(found, least) > 0 ? found : least;
     this.#heardAt = nowMs;

@@ -21,7 +21,7 @@ export class Window {
   }
 }
 
-/** Every answer reduces the remembered size of the largest answer by this factor, so that it is soon forgotten. */
+/** The size of the largest recent answer is multiplied by this at every answer, so that one large answer fades. */
 const ANSWER_DECAY = 0.9;
 
 /** Counts the requests of one connection, and decides when the node must not read more of them. */

@@ -45,13 +45,13 @@ export interface PlacedChange extends Placed {
   readonly record: Uint8Array | null;
 }
 
-/** A decoded journal record: either a store id or changes, whose arrays share memory with the payload. */
+/** A decoded journal record. It has either a store id or changes. Its byte arrays are views of the payload. */
 export interface Content {
   readonly storeId: Uint8Array | null;
   readonly changes: readonly PlacedChange[];
 }
 
-/** A change that has no effect, but takes the next sequence number. */
+/** A change that affects no key. Writing it only records the next sequence number in the log. */
 export const NOTHING: Change = { partition: 0, key: new Uint8Array(0), record: new Uint8Array(0) };
 
 /** A change that removes every key of a partition. */

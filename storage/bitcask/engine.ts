@@ -300,7 +300,8 @@ class BitcaskEngine implements Engine, Cleanable {
     }
     if (this.#id.segment !== segment) return;
     this.#id = appendStoreId(journal, this.#id.bytes);
-    // The next process reads the last sequence number from the log. So the log must never be without a change.
+    // After a restart, sequence numbers continue from the last change in the log. This segment may have the only
+    // changes and is about to be removed, so append an empty change.
     this.#append([NOTHING]);
   }
 }

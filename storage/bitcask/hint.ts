@@ -26,7 +26,7 @@ const NO_ID = new Uint8Array(STORE_ID_BYTES);
 export interface Hint {
   readonly number: number;
   readonly seed: number;
-  /** The offset at which the last record of the segment ends. End records (see `END_RECORD`) do not count. */
+  /** The offset at which the segment's last record ends, not counting the `END_RECORD` markers after it. */
   readonly end: number;
   /** The last store id in the segment. Null if the segment has none. */
   readonly storeId: Uint8Array | null;

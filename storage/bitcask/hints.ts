@@ -33,7 +33,7 @@ export class Hints {
   readonly #damaged = new Set<number>();
   /** Segments that had no valid hint file when the journal was opened. */
   #missing: number[] = [];
-  /** Segments whose hint files are written first, before those of the segments in `#missing`. */
+  /** Segments that wait for their hint file to be written. They take priority over the segments in `#missing`. */
   readonly #waiting: number[] = [];
   #running: Promise<void> | null = null;
 
@@ -93,7 +93,7 @@ export class Hints {
     tryRemove(this.#options.disk, this.#path(segment));
   }
 
-  /** Write the hint files of the segments in `#waiting` and of the last segment, `newest`. Never rejects. */
+  /** Finish the queued hint files (`#waiting`), then write the hint file of the segment `newest`. Never rejects. */
   async close(newest: number | null): Promise<void> {
     this.#missing = [];
     await this.#running;
@@ -150,7 +150,7 @@ export class Hints {
     return segmentPath(this.#options.directory, segment, HINT_SUFFIX);
   }
 
-  /** Read a hint file. `damaged`: its checksum is wrong in several readings. `unreadable`: the disk cannot read it. */
+  /** Read a hint file. Returns `damaged` if its checksum fails repeatedly, and `unreadable` after a disk error. */
   #read(segment: number): Hint | "absent" | "damaged" | "unreadable" {
     const path = this.#path(segment);
     try {

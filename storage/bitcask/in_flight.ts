@@ -26,7 +26,7 @@ export class InFlight {
     this.#durable = durable;
   }
 
-  /** Keep this record until the promise `durable` resolves. `sequence` numbers all changes without a gap. */
+  /** Keep a record until `durable` resolves. `sequence` must be 1 higher than in the previous call. */
   add(durable: Promise<void>, sequence: number, record: Uint8Array | null): void {
     const last = this.#groups.at(-1);
     if (last?.durable === durable) return void last.records.push(record);

@@ -11,7 +11,7 @@ import { ALIGNMENT_BYTES, putRecordHeader, RECORD_HEADER_BYTES, recordBytes } fr
 
 /** Short parts of records are copied into a slab: a buffer of about this size. */
 const SLAB_BYTES = 256 * 1024;
-/** Most journals write little. So the first slab is small, and grows when needed. */
+/** Initial size of the buffer for records. It is small because most journals write little, and it grows as needed. */
 const FIRST_SLAB_BYTES = 4 * 1024;
 /** A part of a payload with at least this size is not copied, but written from the array that the caller passed. */
 export const BY_REFERENCE_BYTES = 32 * 1024;
@@ -46,7 +46,7 @@ export class RecordBuffer extends ByteWriter {
     if (this.next + copiedBytes > this.target.length) this.grow(copiedBytes);
     const bytes = this.target;
     const headerAt = this.next;
-    // The bytes of the payload from this index of `bytes` on are still missing in the checksum `payloadCrc`.
+    // The index in `bytes` of the first payload byte that the checksum `payloadCrc` does not cover yet.
     let from = headerAt + RECORD_HEADER_BYTES;
     let at = from;
     let payloadCrc = 0;
@@ -78,7 +78,7 @@ export class RecordBuffer extends ByteWriter {
     return this.target.length > SLAB_BYTES ? undefined : this.target;
   }
 
-  /** Enlarge the slab, or begin a new one if it would become too large. */
+  /** Enlarge the current buffer, or begin a new buffer if the current one would exceed {@link SLAB_BYTES}. */
   protected override grow(sizeBytes: number): void {
     if (this.next + sizeBytes <= SLAB_BYTES) return super.grow(sizeBytes);
     this.#seal();

@@ -98,8 +98,9 @@ interface OpenSegment {
 }
 
 /**
- * Copy the intact records of `from` to the new segment `to`. Append the record `last` unless it is null, and an end
- * record. Then read the copy to check it. If `from` was read before, `from.digest` is the checksum over its records.
+ * Copy the intact records of `from` to the new segment `to`. Append the record `last` (if not null) and an
+ * `END_RECORD`. Then read the copy back, and compare its checksum with `from.digest` (from an earlier read of `from`),
+ * or else with the checksum of the records just read.
  *
  * @throws {DiskError} `io` if the records in the copy differ from those in `from`
  */

@@ -80,7 +80,7 @@ export interface RecordHeader {
   readonly durable: number;
 }
 
-/** Returns the start value of a checksum. It depends on the offset, so that misplaced bytes fail their checksum. */
+/** The initial value for a checksum. It includes the file offset, so data at a wrong offset fails its checksum. */
 export function seedAt(seed: number, offset: number): number {
   return (seed + offset) >>> 0;
 }

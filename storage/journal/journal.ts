@@ -112,7 +112,7 @@ export class Journal extends Writer {
     return this.written.number;
   }
 
-  /** When the lock file was created; see `Disk.birthMs`. The time is different in each copy of the directory. */
+  /** The creation time of the lock file (`Disk.birthMs`). It distinguishes this directory from a copy of it. */
   get birthMs(): number | null {
     return this.#options.disk.birthMs(lockOf(this.#options.directory));
   }

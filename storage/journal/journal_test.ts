@@ -569,7 +569,7 @@ Deno.test("FAULTS 38: a write to a removed file is not acknowledged", async () =
   assertEquals([error.code, error.message.includes(`${FIRST}: it was removed`)], ["poisoned", true]);
 });
 
-Deno.test("FAULTS 38: a sync that fails for lack of space poisons the journal, even if space returns later", async () => {
+Deno.test("FAULTS 38: after a sync fails on a full disk, the journal refuses writes, even if space is freed", async () => {
   const record = new Uint8Array(400);
   const policies: readonly SyncPolicy[] = ["always", "never", { intervalMs: 50 }];
   for (const sync of policies) {

@@ -41,12 +41,13 @@ export async function recover(options: JournalOptions, replay: Replay): Promise<
   for (const file of files) segments.push(await inspect(options, file, file === files.at(-1), counted));
   const newest = segments.at(-1);
   if (newest?.isUnread && segments.some(({ damage }) => damage.some(isCorrupt))) {
-    // Data was lost. To record this, the newest segment will be copied. To check the copy, read the whole original now.
+    // Data was lost, so the newest segment will be replaced by a copy that also has a record of the loss. Read the
+    // whole segment now: its checksum is needed to verify that copy.
     const readingAll = { ...options, knownEnd: () => null };
     segments[segments.length - 1] = await inspect(readingAll, newest.file, true, counted);
   }
   const unread = new Set(segments.filter(({ isUnread }) => isUnread).map(({ file }) => file.number));
-  // Once a journal has had several segments, some records were durable. So if no record is left, durable data was lost.
+  // A second segment is created only after records are durable. So if no record is left, durable data was lost.
   const isEmptied = records === 0 && unread.size === 0 && (numbers.at(-1) ?? 1) > 1;
   const damage = segments.flatMap((segment) => segment.damage)
     .map((one): Damage => isEmptied ? { ...one, kind: "corrupt" } : one);
@@ -119,7 +120,7 @@ interface Inspected {
   /** If the segment ends with end records, the offset of the first of them. Otherwise null. */
   readonly endedAt: number | null;
   readonly digest: number;
-  /** Whether the segment was not read, because of `JournalOptions.knownEnd`. */
+  /** Whether reading was skipped, because the owner already knows the segment's records (`JournalOptions.knownEnd`). */
   readonly isUnread: boolean;
   readonly damage: readonly Damage[];
   /** Whether the segment must be replaced by a copy without the damage. */
@@ -182,8 +183,8 @@ async function continueWith(
   if (header === null || endedAt === null || mustMend || loss !== null) {
     return await mend(options, newest, loss);
   }
-  // Remove each `END_RECORD` from the end of the file. If the last process failed to sync these records, a later sync
-  // would not write them either. The sync below also makes an earlier `truncate` durable.
+  // Cut off the trailing `END_RECORD` markers: if the previous process failed to sync them, they may never reach the
+  // disk, and would leave a gap before new records. The sync below also makes an earlier `truncate` durable.
   const file = disk.open(path, { write: true });
   try {
     file.truncate(endedAt);

@@ -34,7 +34,7 @@ export interface JournalOptions extends Pick<Environment, "disk" | "clock" | "ra
   readonly lossRecord?: () => LossRecord;
 }
 
-/** Identifies the file of a segment. The seed distinguishes it from an earlier file with the same number. */
+/** Identifies a segment file. Its random checksum `seed` distinguishes it from an earlier file of the same number. */
 export interface SegmentIdentity {
   readonly number: number;
   readonly seed: number;

@@ -49,7 +49,7 @@ export interface FoundDamage {
   /** The offset at which reading continues. */
   readonly end: number;
   readonly detail: string;
-  /** Whether these bytes were certainly written completely. Then a crash does not explain the damage. */
+  /** True if the write of these bytes is known to have finished, so a crash cannot have caused the damage. */
   readonly wasWritten: boolean;
 }
 
@@ -74,7 +74,7 @@ class Window {
     this.bytes = new Uint8Array(Math.min(end, WINDOW_BYTES));
   }
 
-  /** Let the next {@link Window.seek} read from the disk again. */
+  /** Discard the loaded bytes, so that the next {@link Window.seek} reads from the disk again. */
   forget(): void {
     this.#from = this.#to = 0;
   }

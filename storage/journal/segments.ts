@@ -27,7 +27,7 @@ import { type FoundDamage, type FoundRecord, READ_TRIES, readSegment } from "./r
 const SUFFIX = ".log";
 const TEMPORARY_SUFFIX = ".tmp";
 const SLICE_BYTES = 256 * 1024;
-/** If more bytes than this follow the given offset, {@link endsAt} returns false without reading them. */
+/** The most bytes of `END_RECORD` markers that {@link endsAt} accepts at the end of a segment. */
 const MOST_END_BYTES = 64 * RECORD_HEADER_BYTES;
 const NAME = /^(\d{10})(\.[a-z]+)$/;
 
@@ -73,7 +73,7 @@ export function readHeader(file: DiskFile): SegmentHeader | null {
   return header;
 }
 
-/** Whether only records that mark the end of a segment follow `offset`. With `mustBeClosed`, there must be one. */
+/** Whether the file has only `END_RECORD` markers from `offset` on. `mustBeClosed` requires at least one marker. */
 export function endsAt(file: DiskFile, seed: number, offset: number, mustBeClosed: boolean): boolean {
   const length = file.size() - offset;
   if (length < 0 || length > MOST_END_BYTES || mustBeClosed && length === 0) return false;
@@ -119,7 +119,7 @@ export function* readWritten(
 }
 
 export interface Scan {
-  /** The damaged ranges. `isTorn`: the reason may be a crash that interrupted a write. */
+  /** The damaged ranges. `isTorn` is true if a crash in the middle of a write may have caused the damage. */
   readonly damage: readonly (FoundDamage & { readonly isTorn: boolean })[];
   /** If the segment ends with end records, the offset of the first of them. Otherwise null. */
   readonly endedAt: number | null;
@@ -127,7 +127,10 @@ export interface Scan {
   readonly digest: number;
 }
 
-/** Read a segment up to the offset `end`. `onRecord` gets no end records. `onSlice` can pause the reading. */
+/**
+ * Read a segment up to the offset `end`. Calls `onRecord` for each record except `END_RECORD` markers, and awaits
+ * `onSlice` from time to time, so that the caller can pause the reading.
+ */
 export async function scanSegment(
   file: DiskFile,
   seed: number,
@@ -194,7 +197,7 @@ export async function createSegment(
     await disk.syncDirectory(directory);
   } catch (error) {
     if (isExhausted(error)) throw error; // the directory was not synced yet, so the caller can try again
-    // Report even a full disk as `io`, so that nobody tries again: it is unknown whether the new name is durable.
+    // The sync failed, so the rename may not be durable. Throw `io` even for a full disk: callers do not retry `io`.
     throw new DiskError("io", directory, String(error));
   }
   return disk.open(path, { write: true });

@@ -84,7 +84,7 @@ export class Writer {
   #closing = false;
   #probe: Timer | null = null;
   #syncTimer: Timer | null = null;
-  /** The end of the last end record (it says that all data before it is durable), and the timer to sync this record. */
+  /** The offset just after the last `END_RECORD`, a marker which says that all data before it is durable. */
   #endedAt = -1;
   #endTimer: Timer | null = null;
 
@@ -274,7 +274,7 @@ export class Writer {
     this.#running = false;
   }
 
-  /** If all records are durable, write an end record. It proves that damage before it was not caused by a crash. */
+  /** If all records are durable, append an `END_RECORD`. It tells readers that no earlier write was interrupted. */
   #writeEnd(): void {
     if (this.#unsynced || this.#writtenEnd === this.#endedAt) return;
     const buffer = new RecordBuffer(this.#written.seed, this.#writtenEnd, this.#slab);

@@ -14,7 +14,7 @@
  */
 
 const SLAB_BYTES = 256 * 1024;
-/** Size of the first slab. Each new slab is four times as large as the one before it, up to {@link SLAB_BYTES}. */
+/** Size of the first slab (a buffer for keys and records). Each later one is 4 times larger, up to `SLAB_BYTES`. */
 const FIRST_SLAB_BYTES = 4 * 1024;
 /** A full array is replaced by one that is this many times as large. Doubling the size would waste more memory. */
 export const GROWTH = 1.5;

@@ -11,7 +11,7 @@ import type { Arena } from "./arena.ts";
 import type { KeyTable } from "./key_table.ts";
 import { sorting } from "./sort_entries.ts";
 
-/** A scan merges up to this many new keys, or a quarter of all keys if that is more. Otherwise it sorts all keys. */
+/** A scan sorts all keys again if the keys added since the last scan exceed both this number and 25% of all keys. */
 const ADDED = 1024;
 
 /** Keys in ascending order. Their entry numbers in the {@link Arena} are `sorted[from]` to `sorted[to - 1]`. */

@@ -54,7 +54,7 @@ export class KeyTable {
     while (slots[2 * hole + 1] !== entry + 1) hole = (hole + 1) & mask;
     for (let slot = (hole + 1) & mask; slots[2 * slot + 1] !== 0; slot = (slot + 1) & mask) {
       const home = slots[2 * slot]! & mask;
-      // Searches for the entry in `slot` begin at `home`. If that is after the free slot `hole`, do not move the entry.
+      // An entry must never come before `home`, the slot where searches for it begin. Skip it if `hole` is before that.
       if (((slot - home) & mask) < ((slot - hole) & mask)) continue;
       slots[2 * hole] = slots[2 * slot]!;
       slots[2 * hole + 1] = slots[2 * slot + 1]!;

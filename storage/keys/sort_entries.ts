@@ -49,7 +49,7 @@ export function* sorting(arena: Arena, entries: Int32Array, step = STEP, depth =
   }
 }
 
-/** Group `entries` and their key bytes, `words`, by bucket. Returns where each bucket begins, and the last one ends. */
+/** Reorder `entries` and `words` (4 key bytes each) by bucket. Returns each bucket's start index, then the length. */
 function scatter(entries: Int32Array, words: Uint32Array, bucketOf: (word: number) => number): Uint32Array {
   const starts = new Uint32Array(BUCKETS + 1);
   for (let i = 0; i < words.length; i++) starts[bucketOf(words[i]!) + 1]!++;
@@ -70,7 +70,7 @@ function sortBehind(arena: Arena, entries: Int32Array, depth: number, words?: Ui
   const count = entries.length;
   if (count <= FEW) return void entries.sort((a, b) => arena.compare(a, b));
   const pairs = new BigUint64Array(count);
-  // The upper half of each number has bytes of a key. Deno's machines are little-endian, so this half comes second.
+  // The upper 32 bits of each pair hold four key bytes. Deno runs only on little-endian CPUs, so they come second.
   const halves = new Uint32Array(pairs.buffer);
   for (let i = 0; i < count; i++) {
     halves[2 * i] = entries[i]!;
@@ -92,8 +92,8 @@ function sortBehind(arena: Arena, entries: Int32Array, depth: number, words?: Ui
 }
 
 /**
- * Move the keys that are shorter than `depth` bytes to the front, sorted by length. Returns how many there are. The
- * other keys have the same `depth` bytes at their beginning; where a shorter key ends, they continue with zeros.
+ * Move the keys that are shorter than `depth` bytes to the front, sorted by length. Returns how many there are. All
+ * keys must be equal in their first `depth` bytes when padded with zeros, so their length decides their order.
  */
 function endedFirst(arena: Arena, entries: Int32Array, depth: number): number {
   const ended = entries.filter((entry) => arena.keyBytes(entry) < depth);

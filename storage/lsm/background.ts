@@ -18,7 +18,7 @@ import { lostPartitions, quarantine, salvage } from "./salvage.ts";
 import type { Tree } from "./tree.ts";
 import { LEVELS } from "./version.ts";
 
-/** If `LsmOptions.pace` allows no more compaction for now, ask it again after this time. */
+/** When compaction has reached its rate limit (`LsmOptions.pace`), it waits this long before it checks again. */
 const PACE_MS = 10;
 
 /** One kind of background work: flushing or compacting. */
@@ -88,7 +88,7 @@ export class Background {
     this.#callers++;
     try {
       for (;;) {
-        // When a compaction ends, the first of several callers starts the next one, and the others have to wait again.
+        // Wait in a loop: when the running compaction ends, another waiting caller may start a new one first.
         while (this.#compacting.task !== null) await this.#done(this.#compacting.task);
         const job = pickFully(tree.version, tree.options, before);
         if (job === null) return onProgress(1);

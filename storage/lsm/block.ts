@@ -23,7 +23,10 @@ function entriesEnd(bytes: Uint8Array, to: number): number {
   return to - 4 - 4 * u32At(bytes, to - 4);
 }
 
-/** Finds the last restart (an entry stored with its whole key) that is not greater than `key`, or else the first. */
+/**
+ * Finds where to begin searching for `key`: the last restart point (an entry stored with its whole key) whose key is
+ * not greater than `key`. If there is none, returns the first restart point.
+ */
 function lastRestart(bytes: Uint8Array, from: number, to: number, key: Uint8Array, keyBytes: number): number {
   const restarts = entriesEnd(bytes, to);
   let low = 0;

@@ -30,7 +30,7 @@ export class BlockCache {
   readonly #table: Uint32Array;
   readonly #block: Uint32Array;
   readonly #used: Uint8Array;
-  /** Hash chains: the first slot of each chain, and the slot after each slot. Slot n is stored as n + 1; 0 is none. */
+  /** The hash table: `#heads` has each bucket's first slot, `#next` the following one. Both store slot + 1, or 0. */
   readonly #heads: Uint32Array;
   readonly #next: Uint32Array;
   readonly #mask: number;

@@ -11,7 +11,7 @@
 
 /** With ten bits per key, the filter of a table with 65,536 keys takes 80 KiB. */
 const BITS_PER_KEY = 10;
-/** Number of bits that each key sets. False positives are rarest with ln 2 (0.69) times the bits per key. */
+/** Number of bits that each key sets. False positives are rarest when it is `BITS_PER_KEY` times ln 2 (0.69). */
 const PROBES = 7;
 
 /** The hash of a key for filters. It is computed from the key's `hashKey` and its partition. */
@@ -26,7 +26,7 @@ function stepOf(hash: number): number {
   return (hash >>> 17 | hash << 15) >>> 0;
 }
 
-// `>>> 0` tells the compiler that a number has 32 bits. Floating-point remainders would take twice as long.
+// Below, `>>> 0` lets V8 compute `%` with 32-bit integers. With floating-point numbers, `%` takes twice as long.
 
 /** @param hashes the {@link filterHash} of each key */
 export function buildFilter(hashes: readonly number[]): Uint8Array {

@@ -56,7 +56,7 @@ export async function compact(tree: Tree, job: Job, turn: Turn): Promise<Changes
 export async function flush(tree: Tree, turn: Turn): Promise<void> {
   const [active, ...waiting] = tree.view.memtables;
   if (waiting.length === 0) return;
-  /** Maps each dropped partition to a number: its entries in memtables with an `age` up to this number are left out. */
+  /** Maps each dropped partition to the `age` of the newest memtable whose entries of that partition are discarded. */
   const drops = new Map<number, number>();
   for (const memtable of waiting) {
     for (const partition of memtable.drops) {
@@ -76,7 +76,10 @@ export function isLogTooLong({ wal, version }: Tree): boolean {
   return wal.oldest < version.edit.walFrom;
 }
 
-/** Remove the log segments whose records are all in tables. Sync the others first: an empty log looks damaged. */
+/**
+ * Remove the log segments whose records are all in tables. Sync the log first: otherwise a crash could leave it without
+ * any record, and the next start would report that as data loss.
+ */
 export async function shortenLog({ wal, version }: Tree): Promise<void> {
   await wal.sync();
   await wal.removeBefore(version.edit.walFrom);
@@ -93,7 +96,7 @@ export interface Run {
 
 /** A new table is synced each time it has grown by this many bytes. One long sync would delay syncs of the log. */
 const SYNC_BYTES = 2 * 1024 * 1024;
-/** Merging an entry counts as work on this many bytes, in addition to the size of the entry. */
+/** A merge pauses after a certain number of bytes. Each entry counts as its size plus this fixed overhead. */
 const ENTRY_WORK_BYTES = 64;
 
 /** Write the entries of a merge to new tables, and make them durable. After an error, the new tables are removed. */

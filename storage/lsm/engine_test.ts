@@ -810,7 +810,7 @@ Deno.test("FAULTS 47: a table, a log or a manifest of a newer format is refused,
   assertEquals(segmentPath("x", 1), "x/0000000001.log");
 });
 
-Deno.test("FAULTS 38: a table that cannot be synced poisons the store", async () => {
+Deno.test("FAULTS 38: after an SSTable fails to sync, the store refuses all writes", async () => {
   const world = simulatedWorld(1);
   const engine = await open(world);
   await put(world, engine, 0, 3);

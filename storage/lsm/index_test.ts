@@ -5,7 +5,7 @@ import { BlockIndex, boundBetween, IndexBuilder } from "./index.ts";
 
 const key = fc.uint8Array({ minLength: 1, maxLength: 8 }).map((bytes) => bytes.map((byte) => byte % 3));
 
-Deno.test("index: the bound between two blocks is a short key that lies between their keys", () => {
+Deno.test("SSTable index: two blocks are separated by a short key that lies between their keys", () => {
   fc.assert(fc.property(key, key, (a, b) => {
     const order = compareBytes(a, b);
     if (order === 0) return;

@@ -22,7 +22,7 @@ import type { AllOptions } from "./options.ts";
 import { type Changes, type Edit, Version } from "./version.ts";
 
 const EDIT_RECORD = 1;
-/** Type of a record between the two copies of an edit, so long that no disk sector has bytes of both copies. */
+/** Type of the 4 KiB padding record between the two copies of an edit. One bad sector then cannot damage both. */
 const SPACER_RECORD = 2;
 const SPACER = new Uint8Array(4096).fill(0xff);
 

@@ -99,8 +99,8 @@ function inspect(disk: Disk, directory: string, version: Version | null): Map<nu
     const detail = faultOf(disk, path, table);
     if (detail !== null) lost.set(table.number, { kind: "corrupt", path, offset: 0, detail });
   }
-  // A table's file is removed only when the manifest no longer names it. So if a file is missing, the end of the
-  // manifest may have been lost. Then the directory has newer tables, with numbers from `nextFile` on.
+  // A missing table file may mean that the manifest has lost its last edits, one of which removed that table. Table
+  // files numbered `nextFile` or higher suggest this too, because the manifest does not know them.
   const hasMissing = [...lost.values()].some(({ path }) => !disk.exists(path));
   if (hasMissing && listTables(disk, directory).some((number) => number >= nextFile)) {
     throw missing(directory, "tables, or a part of its manifest");
@@ -156,9 +156,9 @@ async function repair(
 }
 
 /**
- * Append empty records until the log has reached segment `number`. All segments before it are ignored and then removed,
- * so no new record may go there. But after a crash, the log may end before segment `number`. The empty records also
- * keep the log from becoming empty, which would look like damage.
+ * Append empty records until the log has reached segment `number`; after a crash it may end earlier. Segments before
+ * `number` are never replayed, so a write that went there would be lost. The empty records also keep the log from
+ * becoming empty, which the next start would report as data loss.
  */
 async function reachSegment(wal: Journal, lastSegment: number, number: number): Promise<void> {
   if (lastSegment >= number) return;

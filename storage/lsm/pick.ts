@@ -41,7 +41,7 @@ export function levelLimit(level: number, { levelBytes }: LsmSettings): number {
   return levelBytes * RATIO ** (level - 1);
 }
 
-/** How full a level is: from 1 on, it has to be compacted. The last level has no size limit, so the result is 0. */
+/** How full a level is, as a fraction of its limit. At 1 or more it needs compaction. Always 0 for the last level. */
 function scoreOf(version: Version, level: number, settings: LsmSettings): number {
   if (level === LEVELS - 1) return 0;
   if (level === 0) return version.levels[0]!.length / settings.level0Tables;
@@ -126,7 +126,7 @@ function gathered(version: Version, { level0Tables }: LsmSettings): Job | null {
   return { level: 0, tables: level.slice(0, count), below: [], into: 0, isMove: false };
 }
 
-/** Returns a job for the next table after `lastKey` that can be compacted. After the last table comes the first one. */
+/** Returns a job for the first table after `lastKey` that can be compacted, wrapping around at the level's end. */
 function jobOfLevel(version: Version, level: number, lastKey: Uint8Array | undefined): Job | null {
   const tables = version.levels[level]!;
   const from = lastKey ? tables.findIndex(({ first }) => compareBytes(first, lastKey) > 0) : 0;

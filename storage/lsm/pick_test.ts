@@ -93,7 +93,7 @@ const flushes = fc.array(
   { maxLength: 40, size: "max" },
 );
 
-Deno.test("pick: no compaction moves a newer entry of a key to a deeper level than an older one, and compactions come to an end", () => {
+Deno.test("compaction: no compaction moves a newer entry of a key to a deeper level than an older one, and compactions come to an end", () => {
   fc.assert(fc.property(flushes, (flushes) => {
     const store = new Store();
     const lastKeys: Uint8Array[] = Array.from({ length: LEVELS }, () => new Uint8Array(0));
@@ -149,7 +149,7 @@ Deno.test("FAULTS 40: while a damaged table blocks compaction, level 0 is merged
   assert(most < SETTINGS.level0Tables + Math.log2(flushes), `${most} tables`);
 });
 
-Deno.test("pick: a full compaction puts all data into one level, and drops the records of removals", () => {
+Deno.test("compaction: a full compaction puts all data into one level, and drops the records of removals", () => {
   fc.assert(fc.property(flushes, (flushes) => {
     const store = new Store();
     for (const { from, length, removed, damage } of flushes) {
@@ -173,7 +173,7 @@ Deno.test("pick: a full compaction puts all data into one level, and drops the r
   }));
 });
 
-Deno.test("pick: the tables of a level are compacted one after the other, and none is left out", () => {
+Deno.test("compaction: the tables of a level are compacted one after the other, and none is left out", () => {
   const store = new Store();
   for (let n = 0; n < 20; n++) {
     store.edit({ added: [{ level: 1, table: tableOf(n + 1, 1, 10 * n, 10 * n + 9) }] });

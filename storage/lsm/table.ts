@@ -39,7 +39,7 @@ export function tablePath(directory: string, number: number): string {
   return `${directory}/${String(number).padStart(10, "0")}.sst`;
 }
 
-/** Read a table's footer; null if both copies are damaged. With another seed than `seed`, it is of another table. */
+/** Read a table's footer; null if both copies are damaged. The caller must check that the footer has this `seed`. */
 export function readFooter(
   read: (into: Uint8Array, offset: number) => number,
   sizeBytes: number,
@@ -107,7 +107,7 @@ export class Table {
     const content = bytes.subarray(at + FRAME_HEADER_BYTES, at + sizeBytes);
     if (compressionAt(bytes, at) === COMPRESSION.none) return content;
     const plain = zstdDecompressSync(content);
-    // `plain` is a Buffer, which not every function accepts.
+    // Convert the Node.js Buffer to a plain Uint8Array, without copying: some functions do not accept a Buffer.
     return new Uint8Array(plain.buffer, plain.byteOffset, plain.length);
   }
 
@@ -154,7 +154,7 @@ export class Table {
     if (this.#footer !== null) return this.#footer;
     const { seed, sizeBytes } = this.meta;
     const footer = readFooter((into, offset) => this.read(into, offset), sizeBytes, seed);
-    // A footer with another seed belongs to another table. Its offsets do not fit this table.
+    // Each table has its own random checksum seed. A footer with a different seed belongs to another table.
     if (footer?.seed !== seed) throw this.damage(sizeBytes - FOOTER_BYTES, "the footer is damaged");
     return this.#footer = footer;
   }

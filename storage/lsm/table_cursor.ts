@@ -29,7 +29,7 @@ export interface Hole {
 
 export interface Reading {
   readonly open: (table: TableMeta) => Table;
-  /** How many bytes the first read of each table takes. */
+  /** How many bytes the cursor reads from each table at first. Later reads are longer. */
   readonly aheadBytes: number;
   /** Called for each range of keys that the cursor skips. If this is absent, the cursor throws the error instead. */
   readonly onHole?: ((hole: Hole) => void) | undefined;

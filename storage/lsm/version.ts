@@ -60,7 +60,7 @@ export interface Edit {
   readonly storeId: StoreId;
   readonly added: readonly { readonly level: number; readonly table: TableMeta }[];
   readonly removed: readonly number[];
-  /** Dropped partitions. Their entries in tables with an `age` up to `line` are hidden. */
+  /** The dropped partitions. Their entries are ignored in every table whose `age` is at most the number `line`. */
   readonly drops: readonly (readonly [partition: number, line: number])[];
   /** Numbers of tables in which damage was found. They are replaced by new tables, at the latest at the next start. */
   readonly damaged: readonly number[];
@@ -124,7 +124,7 @@ export class Version {
     return this.#numbers.has(number);
   }
 
-  /** Returns the `line` of a partition: its entries in tables with an `age` up to this number are hidden. */
+  /** Returns the highest table `age` whose entries of this partition are hidden, because the partition was dropped. */
   lineOf(partition: number): number {
     return this.drops.size === 0 ? NO_LINE : this.drops.get(partition) ?? NO_LINE;
   }
@@ -191,7 +191,7 @@ export function sourcesOf(level: number, tables: readonly TableMeta[]): (readonl
   return level === 0 ? tables.map((table) => [table]) : [tables];
 }
 
-/** The index of the only table of a level that may have this key. Do not use this for level 0, where tables overlap. */
+/** The index of the first table whose last key is at least `key`, or `level.length`. The tables must not overlap. */
 export function firstReaching(level: readonly TableMeta[], key: Uint8Array, keyBytes: number): number {
   let low = 0;
   let high = level.length;

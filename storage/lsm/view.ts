@@ -176,11 +176,11 @@ export class View {
     }
   }
 
-  /** Whether a partition has a key. Call this only if the first memtable has no record of the partition. */
+  /** Whether a partition has any key. Call this only if the active memtable has no record of the partition. */
   #holds(partition: number): boolean {
     const last = this.#found.get(partition);
     if (last === null) return false; // no key was added since the last search
-    // Only the first memtable has changed since `last` was found. If it has no change of this key, the key exists.
+    // An earlier search found the key `last`. It still exists unless the active memtable has a change of that key.
     if (last && this.memtables[0]!.get(partition, hashKey(last), last) === undefined) return true;
     try {
       const at = liveIn(this.#seek(partition, last), partition);
@@ -219,8 +219,8 @@ export class View {
 }
 
 /**
- * Whether a key is in the range that cannot be read in a damaged table. This table may have a newer record of the key.
- * The `age` of a table does not rule this out, because a merged table gets the greatest `age` among its inputs.
+ * Whether a key is in the unreadable key range of a damaged table, which may then have the key's newest record. Table
+ * ages are not compared: a merged table has the `age` of its newest input, so its records may be older than that.
  */
 function isHidden({ key, keyBytes }: Cursor, { from, to }: Hole): boolean {
   return compareKeys(from, from.length, key, keyBytes) <= 0 &&

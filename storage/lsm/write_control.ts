@@ -14,7 +14,7 @@ import type { LsmSettings } from "./options.ts";
 /** The delay of an answer when the backlog is at its limit. */
 const MAX_DELAY_MS = 100;
 
-/** How close the backlog is to its limit. Up to 0, writes are not delayed. From 1 on, writes are refused. */
+/** How far flushes and compactions are behind. Above 0, writes are delayed. At 1 or more, writes are refused. */
 export function pressureOf(waitingBytes: number, level0Tables: number, settings: LsmSettings): number {
   const { memtableBytes, level0Tables: usual, level0MaxTables } = settings;
   return Math.max(

@@ -18,7 +18,7 @@ const SHORT: RealRun = {
   limitMs: 120_000,
 };
 
-Deno.test("ledger: a read must return the last acknowledged value or a later one, and no value that was never written", () => {
+Deno.test("the load test's checker accepts a read only if it returns the last acknowledged value or a later written one", () => {
   const ledger = new Ledger(3, 100);
   const [one, two, three] = [ledger.begin(1), ledger.begin(1), ledger.begin(1)];
   assertEquals([one.number, three.number, one.value.length], [1, 3, 100]);

@@ -4,7 +4,7 @@ import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
 import { countFates, type Element, type Fate, fateOf, newElement } from "./elements.ts";
 import { setRun } from "./set_campaign.ts";
 
-Deno.test("elements: fateOf returns whether an element of a set was kept, lost, removed or resurrected", () => {
+Deno.test("fateOf() tells whether an element of a set was kept, lost, removed or resurrected", () => {
   const element = (part: Partial<Element>): Element => ({ ...newElement(), ...part });
   const cases: [Fate, Partial<Element>, boolean][] = [
     ["stable", { addedAt: 1 }, true],

@@ -8,7 +8,7 @@ async function failuresOf(body: Body): Promise<number> {
   return runner.failures.length;
 }
 
-Deno.test("tape: a test can end with its promise, after its planned number of assertions, or by calling end()", async () => {
+Deno.test("tape-style test runner: a test ends with its promise, after its planned assertions, or by calling end()", async () => {
   const runner = new Runner();
   runner.test("in its promise", async (t) => {
     await t.same([{ a: 1 }], [{ a: 1 }]);
@@ -27,7 +27,7 @@ Deno.test("tape: a test can end with its promise, after its planned number of as
   assertEquals([runner.tests, runner.assertions], [3, 5]);
 });
 
-Deno.test("tape: each kind of failed assertion or test is reported as one failure", async () => {
+Deno.test("tape-style test runner: each failed assertion or test counts as one failure", async () => {
   const bad: Body[] = [
     async (t) => await t.is(0, -0),
     async (t) => await t.isNot(1, 1),

@@ -17,7 +17,7 @@ function changed(source: string, { start, end, text }: Change): string {
   return source.slice(0, start) + text + source.slice(end);
 }
 
-Deno.test("mutators: each kind of code gets the expected changes", () => {
+Deno.test("mutation testing: each kind of code gets the expected mutations", () => {
   const cases: [source: string, ...changes: string[]][] = [
     ["f = a < b;", "f = a <= b;"],
     ["f = a !== b;", "f = a === b;"],
@@ -41,12 +41,12 @@ Deno.test("mutators: each kind of code gets the expected changes", () => {
   }
 });
 
-Deno.test("mutators: a change is described by its function and by the code before and after, on one line", () => {
+Deno.test("mutation testing: one line describes a mutation by its function and the code before and after", () => {
   const [change] = changesOf("class A { #check(a) {\n  return a.some((b) =>\n    b >\n    1);\n} }");
   assertEquals([change?.inside, change?.label], ["#check", "b > 1 → b >= 1"]);
 });
 
-Deno.test("switchable: code with one change switched on behaves like code that contains only this change", () => {
+Deno.test("mutation testing: switching one mutation on at run time has the same effect as editing the source", () => {
   const source = `let log = "";
 const say = (text) => { log += text; };
 for (const x of [1, 2, 3]) { if (x === 3 && log !== "") { say("c"); } else { say(x < 2 ? "a" : "b"); } }
@@ -64,13 +64,13 @@ return log;`;
   }
 });
 
-Deno.test("judge: failedTest returns the first test that failed", () => {
+Deno.test("failedTest() finds the first failed test in the test output", () => {
   const output =
     "a ... FAILED (1ms)\n\n ERRORS \n\na page ends => ./storage/lsm/pick_test.ts:12:6\nerror: Error: no\n";
   assertEquals(failedTest(output), "storage/lsm/pick_test.ts: a page ends");
 });
 
-Deno.test("mutants: only code in the chosen folders is mutated, and never its tests", () => {
+Deno.test("mutation testing: only code in the chosen folders is mutated, and never its tests", () => {
   const files = [
     "storage/journal/journal.ts",
     "storage/journal/a.ts",
@@ -81,7 +81,7 @@ Deno.test("mutants: only code in the chosen folders is mutated, and never its te
   assertEquals(files.map(folderOf), ["storage/journal", "storage/journal", undefined, undefined, undefined]);
 });
 
-Deno.test("harmless.json: an entry is reported if it has no reason, or if its code change is no longer possible", () => {
+Deno.test("mutation testing: an entry in harmless.json is reported if it gives no reason or no longer matches the code", () => {
   const mutant: Mutant = { ...changesOf("f = a < b;")[0]!, file: "a.ts", line: 1 };
   const name = "a.ts : a < b → a <= b";
   assertEquals(harmlessProblems([{ mutant: name, reason: "a is never b" }], [mutant]), []);
@@ -91,7 +91,7 @@ Deno.test("harmless.json: an entry is reported if it has no reason, or if its co
   );
 });
 
-Deno.test("harmless.json: every entry names a code change that is still possible", () => {
+Deno.test("mutation testing: every entry in harmless.json still matches the code", () => {
   const list: readonly Harmless[] = harmless;
   const files = new Set(list.map(({ mutant }) => mutant.split(" ")[0]!));
   const mutants = [...files].flatMap((file) => {

@@ -84,7 +84,7 @@ Deno.test("compile:all: makes a file for each platform with its own runtime, and
   }
 });
 
-Deno.test("compile:all: one runtime for all platforms is refused", async () => {
+Deno.test("compiling for all platforms fails if DENORT_BIN names one runtime", async () => {
   const { code, said, files } = await compiled({ all: true, denort: "/bin/sh" });
   assertEquals([code, files.size], [1, 0]);
   assertMatch(said, /DENORT_BIN names one runtime, but each platform needs its own/);

@@ -156,7 +156,7 @@ for (const signal of ["SIGINT", "SIGTERM"] as const) {
   });
 }
 
-Deno.test("if a plan lets too many nodes lose data, the output says so before the verdict", async () => {
+Deno.test("the simulator warns if a fault plan wipes more nodes than a cluster can survive", async () => {
   const unfair = /^ {2}it asks for more than is promised: [^]*^seed 1: \d+ violations$/m;
   assertMatch((await run(["--plan", "p.json"], { "p.json": writePlan(doomed()) })).out, unfair);
   const fair = writePlan({ ...doomed(), faults: [] });

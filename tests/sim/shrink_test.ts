@@ -53,7 +53,7 @@ function oneLess(plan: Plan): Plan[] {
 
 const BUDGET = 20_000;
 
-Deno.test("a shrunk plan contains only the faults and calls that the failure needs", async () => {
+Deno.test("a minimized failing test plan has only the faults and calls that the failure needs", async () => {
   await fc.assert(fc.asyncProperty(CASE, async (one) => {
     const { plan, needs } = made(one);
     const shrunk = await shrink(plan, { runs: BUDGET, fails: (plan) => Promise.resolve(has(plan, needs)) });
@@ -67,7 +67,7 @@ Deno.test("a shrunk plan contains only the faults and calls that the failure nee
   }));
 });
 
-Deno.test("a shrunk plan of an erratic failure still fails, and needs each of its faults and calls", async () => {
+Deno.test("a minimized test plan still fails and has no needless step, even if the failure is erratic", async () => {
   await fc.assert(
     fc.asyncProperty(CASE, fc.integer({ min: 2, max: 5 }), async (one, modulus) => {
       const { plan, needs } = made(one);
@@ -81,7 +81,7 @@ Deno.test("a shrunk plan of an erratic failure still fails, and needs each of it
   );
 });
 
-Deno.test("shrinking finds the same plan whether it tries one plan at a time or several", async () => {
+Deno.test("minimizing a failing test plan gives the same result with sequential and parallel runs", async () => {
   await fc.assert(
     fc.asyncProperty(CASE, fc.integer({ min: 2, max: 7 }), async (one, atOnce) => {
       const { plan, needs } = made(one);
@@ -93,7 +93,7 @@ Deno.test("shrinking finds the same plan whether it tries one plan at a time or 
   );
 });
 
-Deno.test("shrinking stops at its limit of runs, and returns a plan that still fails", async () => {
+Deno.test("minimizing a test plan stops at its limit of runs, and returns a plan that still fails", async () => {
   await fc.assert(fc.asyncProperty(CASE, fc.nat(80), async (one, runs) => {
     const { plan, needs } = made(one);
     let tried = 0;
@@ -107,7 +107,7 @@ Deno.test("shrinking stops at its limit of runs, and returns a plan that still f
   }));
 });
 
-Deno.test("shrinking tries no plan in which more nodes lose data than a cluster can survive", async () => {
+Deno.test("minimizing a test plan never lets more nodes lose data than a cluster can survive", async () => {
   for (let seed = 1; seed <= 50; seed++) {
     const plan = planOf(seed);
     assert(isFair(plan));
@@ -122,7 +122,7 @@ Deno.test("shrinking tries no plan in which more nodes lose data than a cluster 
   }
 });
 
-Deno.test("with `chances`, a plan whose failure depends on chance is also tried with other seeds", async () => {
+Deno.test("a test plan whose failure depends on chance can be minimized by trying several seeds", async () => {
   const plan = planOf(1);
   // Every plan fails with every second seed, whatever it contains.
   const fails = (plan: Plan) => Promise.resolve((plan.seed + callsOf(plan) + plan.faults.length) % 2 === 0);
@@ -131,7 +131,7 @@ Deno.test("with `chances`, a plan whose failure depends on chance is also tried 
   assert(callsOf(once.plan) + once.plan.faults.length <= 1);
 });
 
-Deno.test("a real failure, writes acknowledged too early, is shrunk to at most six calls and faults", async () => {
+Deno.test("a test plan that exposes early acknowledgements is minimized to at most six calls and faults", async () => {
   const cores = {
     coordinator: {
       writeQuorum: (options: ConstructorParameters<typeof WriteQuorum>[0]) =>

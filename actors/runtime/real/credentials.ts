@@ -45,9 +45,9 @@ export interface Credentials {
   readonly name: string;
   /** The certificates of this process, one for each secret. */
   readonly certificates: readonly Certificate[];
-  /** These keys, one per secret, sign contexts (the versions a client has read), so that clients cannot forge them. */
+  /** Keys that sign the version information that clients get with a read, so that none can forge it. One per secret. */
   readonly sealKeys: readonly Uint8Array[];
-  /** Tokens that prove that a process may connect. This process accepts all of them, and itself sends the first. */
+  /** Login tokens, one per cluster secret. This process sends the first when it connects, and accepts any of them. */
   readonly passes: readonly Uint8Array[];
 }
 
@@ -56,15 +56,15 @@ const EVERY_NODE = "denamo";
 
 export const PASS_BYTES = 32;
 /**
- * A client that does not know the secret sends these zero bytes instead of a token derived from the secret. Then it
- * sends the name and the password of a user. Two bytes before each of them contain its length.
+ * A client that logs in as a user sends these zero bytes in place of the token that proves it knows the cluster's
+ * secret. The user's name and password follow, each preceded by its length in two bytes.
  */
 export const NO_PASS: Uint8Array = new Uint8Array(PASS_BYTES);
 
 const ALGORITHM = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" } as const;
 /** The order of the curve P-256 (NIST FIPS 186-5). A private key is a number from 1 to the order minus 1. */
 const ORDER = 0xffffffff00000000ffffffffffffffffbce6faada7179e84f3b9cac2fc632551n;
-/** Size of the seed of a private key. With 64 extra bits, all keys are equally likely (FIPS 186-5, A.2.1). */
+/** Random bytes for a 32-byte private key. The 8 extra bytes make all keys equally likely (FIPS 186-5, A.2.1). */
 const SEED_BYTES = 40;
 const NAME_BYTES = 8;
 /** Certificates never expire, because a machine's clock may be wrong. Each process creates its own when it starts. */
@@ -168,7 +168,7 @@ async function keysOf(secret: string): Promise<CryptoKeyPair> {
   return { privateKey, publicKey };
 }
 
-/** Derive bytes that reveal neither the secret nor the bytes for other purposes (HKDF, RFC 5869). */
+/** Derive a key for one `purpose` from the secret (HKDF, RFC 5869). It reveals neither the secret nor other keys. */
 function derive(secret: string, purpose: string, sizeBytes: number): Uint8Array {
   return new Uint8Array(hkdfSync("sha256", secret, "", `denamo ${purpose}`, sizeBytes));
 }

@@ -16,13 +16,13 @@ import { errorName } from "./system_calls.ts";
 /** How many file descriptors are reserved. This is enough for a compaction, which may read fifty tables at once. */
 const HELD = 160;
 
-/** The share of the reserve that each kind of call must leave to more important calls. */
+/** For each kind of call: the share of the spare file descriptors that it must leave to more important calls. */
 const LEFT = {
-  /** Sockets must leave 80 % of the reserve to files. The rest is for members, and for answers to refused clients. */
+  /** Sockets may use only 20 % of the spare file descriptors: enough to reach members and to refuse clients. */
   socket: 0.8,
-  /** Reads must leave 20 % of the reserve to writes. If a store cannot open a file, it can close another one. */
+  /** Reads must leave 20 % of the spare file descriptors to writes. A reader can close another file instead. */
   read: 0.2,
-  /** Files that are written, locked or synced may use the whole reserve, because no calls are more important. */
+  /** Opening a file to write, lock or sync it may use all spare file descriptors: no call is more important. */
   write: 0,
 } as const;
 
@@ -84,13 +84,13 @@ export class SpareDescriptors {
         this.use(kind, () => closeSync(openSync("/dev/null", "r")));
         return kind === "socket";
       } catch (error) {
-        if (!isOut(error)) return true; // descriptors are left, but /dev/null may not be opened
+        if (!isOut(error)) return true; // not a lack of descriptors: opening /dev/null is forbidden
       }
     }
     return false;
   }
 
-  /** How many descriptors are missing from the reserve, not counting the one that `refill` leaves free. */
+  /** How many spare file descriptors are used up. The one that `refill` leaves free on purpose does not count. */
   get missing(): number {
     this.refill();
     return Math.max(0, this.#wanted - this.#held.length - 1);

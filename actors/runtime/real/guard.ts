@@ -4,7 +4,7 @@ import type { ListenOptions, Server, Socket } from "node:net";
 import type { Network } from "../environment.ts";
 import { RealClock } from "./clock.ts";
 
-/** If nobody has connected for `QUIET_MS`, this process connects to its server, which must accept within `CALL_MS`. */
+/** After this long without a new connection, the process connects to its own server to test that it still accepts. */
 const QUIET_MS = 5_000;
 const CALL_MS = 1_000;
 

@@ -26,7 +26,7 @@ interface Origin {
   /** The connections whose handshake has not begun, oldest first. */
   readonly waiting: Newcomer[];
   readonly begun: Set<Newcomer>;
-  /** The times until which failed handshakes still count towards the limit, in ascending order. */
+  /** For each recent failed handshake: when it stops counting towards this address's limit. In ascending order. */
   readonly failedUntil: number[];
   timer: Timer | null;
 }
@@ -109,7 +109,7 @@ function sizeOf({ waiting, begun }: Origin): number {
   return waiting.length + begun.size;
 }
 
-/** The network of an address. For IPv6 it is the first half, because one machine may use all addresses of a network. */
+/** The key by which connections are counted: an IPv4 address, or the /64 prefix of IPv6, which one machine may own. */
 function networkOf(host: string): string {
   if (!host.includes(":")) return host;
   if (host.includes(".")) return host.slice(host.lastIndexOf(":") + 1); // an IPv4 address in IPv6 notation

@@ -49,7 +49,7 @@ class Scene {
 
 const PLACES = LIMITS.handshakesPerAddress;
 
-Deno.test("newcomers: an address with many failed handshakes has to wait, other addresses do not", () => {
+Deno.test("TLS handshakes: an address with many failed handshakes has to wait, other addresses do not", () => {
   const scene = new Scene();
   for (let n = 0; n < PLACES; n++) scene.newcomers.remove(scene.come("bad", "10.0.0.1"), true);
   scene.news();
@@ -62,7 +62,7 @@ Deno.test("newcomers: an address with many failed handshakes has to wait, other 
   assertEquals(scene.news(), ["neighbour"]);
 });
 
-Deno.test("newcomers: when a handshake succeeds, the newest waiting connection takes its place at once", () => {
+Deno.test("TLS handshakes: when a handshake succeeds, the newest waiting connection takes its place at once", () => {
   const scene = new Scene();
   const begun = Array.from({ length: PLACES }, () => scene.come("first", "10.0.0.1"));
   scene.news();
@@ -78,7 +78,7 @@ Deno.test("newcomers: when a handshake succeeds, the newest waiting connection t
   assertEquals(scene.news(), ["early"]);
 });
 
-Deno.test("newcomers: above the limit, the address with the most connections loses one", () => {
+Deno.test("TLS handshakes: above the limit, the address with the most connections loses one", () => {
   const scene = new Scene();
   scene.come("quiet", "10.0.0.2");
   for (let n = 1; n < LIMITS.newcomers; n++) scene.come(`${n}`, "10.0.0.1");
@@ -89,7 +89,7 @@ Deno.test("newcomers: above the limit, the address with the most connections los
   assertEquals(scene.newcomers.makeRoom(), false);
 });
 
-Deno.test("newcomers: all addresses of an IPv6 network count as one, as do both forms of an IPv4 address", () => {
+Deno.test("TLS handshakes: all addresses of an IPv6 network count as one, as do both forms of an IPv4 address", () => {
   const same = [
     ["2001:db8:1:2::1", "2001:db8:1:2:3:4:5:6"],
     ["2001:db8::1", "2001:db8:0:0:ffff::1"],

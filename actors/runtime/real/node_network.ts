@@ -32,7 +32,7 @@ export class NodeNetwork implements Network {
         port,
         servername: credentials.name,
         ca: [...credentials.authorities],
-        rejectUnauthorized: true, // the default depends on an environment variable
+        rejectUnauthorized: true, // set explicitly, so that NODE_TLS_REJECT_UNAUTHORIZED cannot turn it off
       })
       : connect({ host, port });
     const connection = new SocketConnection({ host, port }, socket);

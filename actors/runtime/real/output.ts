@@ -58,7 +58,7 @@ export class Output {
       }
       this.#waitingBytes -= bytes.length;
     }
-    this.#isWriting = false; // an `await` before this line could leave new text unwritten
+    this.#isWriting = false; // no `await` between the loop and this line: text added then would stay unwritten
   }
 }
 

@@ -3,29 +3,29 @@
  *
  * In one turn of its event loop, Deno completes at most 128 reads and writes, and it prefers the sockets that became
  * ready last. With a thousand busy clients, it serves the same ones again and again, and the others wait for seconds.
- * So after such a full turn, the connections that have read wait with their next read. When a turn is not full, all
- * ready sockets were served, and the next round begins.
+ * So reads happen in rounds, and each connection reads only once per round. A round ends with the first turn that
+ * stays clearly below Deno's limit, because all ready sockets have then been served.
  *
- * If the last turn of a round happens to be full, only a timer can tell that the round is over. That wastes much of
- * the time of a short round. So after such a round, connections do not wait for a while.
+ * If the last turn of a round happens to be full, only a 1 ms timer notices that the round is over. For a short round
+ * this idle time is a large share, so after such a round, connections read freely for a while.
  */
 
 import type { Clock, Timer } from "../environment.ts";
 
-/** A turn with this many reads and writes counts as full. It is less than 128, because other sockets count, too. */
+/** An event loop turn with this many client reads and writes is full. Deno's limit, 128, includes other sockets. */
 export const FULL_TURN = 96;
-/** A round ends if nothing is read or written for this long after a full turn. */
+/** Connections that wait for their turn may read again if no socket was read or written for this long. */
 const QUIET_MS = 1;
-/** If a round with fewer reads than this ends in this way, no connection waits during the next `REST_MS`. */
+/** If the idle timer fires while fewer connections than this wait to read, taking turns is suspended for `REST_MS`. */
 export const SHORT_ROUND = 512;
 const REST_MS = 20;
 
 export class ReadRounds {
-  /** How many open connections take part. */
+  /** How many open connections take turns to read. */
   connections = 0;
   /** The reads and writes that have completed in this turn of the event loop. */
   #completed = 0;
-  /** The connections that wait for the end of the present round. */
+  /** Callbacks that resume the connections that have read once, and now wait until the others have had their turn. */
   #waiting: (() => void)[] = [];
   #quiet: Timer | null = null;
   #restsUntil = -Infinity;
@@ -39,7 +39,7 @@ export class ReadRounds {
     return new Promise((resolve) => this.#waiting.push(resolve));
   }
 
-  /** Call this with each write, because writes fill turns, too. */
+  /** Call this with each write, because writes also count towards Deno's limit of operations per event loop turn. */
   onWrite(written: Promise<unknown>): void {
     if (this.#isOn()) written.then(this.#count, this.#count);
   }

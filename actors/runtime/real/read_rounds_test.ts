@@ -16,20 +16,20 @@ function crowded() {
   return { rounds, turn };
 }
 
-Deno.test("after full turns of the event loop, connections wait until a turn is not full", async () => {
+Deno.test("fair reads: a connection's next read is held back while the event loop is saturated", async () => {
   const { turn } = crowded();
   assertEquals([await turn(FULL_TURN), await turn(FULL_TURN), await turn(FULL_TURN)], [0, 0, 0]);
   assertEquals(await turn(FULL_TURN - 1), 4 * FULL_TURN - 1);
   assertEquals(await turn(1), 4 * FULL_TURN);
 });
 
-Deno.test("waiting connections read again if no other connection reads after a full turn", async () => {
+Deno.test("fair reads: connections that were held back read again as soon as the event loop is idle", async () => {
   const { turn } = crowded();
   assertEquals([await turn(SHORT_ROUND), await turn(0, 5)], [0, SHORT_ROUND]);
   assertEquals(await turn(FULL_TURN), SHORT_ROUND, "the next round begins at once");
 });
 
-Deno.test("after a short round that only the timer has ended, connections do not wait for a while", async () => {
+Deno.test("fair reads: connections are briefly not held back if that has only caused idle time", async () => {
   const { rounds, turn } = crowded();
   assertEquals(await turn(FULL_TURN, 5), FULL_TURN);
   assertEquals(rounds.onRead(), null);
@@ -37,13 +37,13 @@ Deno.test("after a short round that only the timer has ended, connections do not
   assertEquals(await turn(FULL_TURN), FULL_TURN);
 });
 
-Deno.test("completed writes also fill a turn of the event loop", async () => {
+Deno.test("fair reads: socket writes also count as load on the event loop", async () => {
   const { rounds, turn } = crowded();
   for (let i = 1; i < FULL_TURN; i++) rounds.onWrite(Promise.resolve());
   assertEquals(await turn(1), 0);
 });
 
-Deno.test("connections never wait for each other while there are only few of them", () => {
+Deno.test("fair reads: no connection is held back while only a few are open", () => {
   const { rounds } = crowded();
   rounds.connections = FULL_TURN - 1;
   assertEquals(rounds.onRead(), null);

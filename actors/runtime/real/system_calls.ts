@@ -30,7 +30,7 @@ const SOCKET_ERRORS = {
   connect: {
     refused: ["ECONNREFUSED"],
     timeout: ["ETIMEDOUT"],
-    exhausted: [...NOT_NOW, "EADDRNOTAVAIL"], // no port is left
+    exhausted: [...NOT_NOW, "EADDRNOTAVAIL"], // EADDRNOTAVAIL: no local port is free
   },
   receive: OPEN_CONNECTION,
   send: OPEN_CONNECTION,

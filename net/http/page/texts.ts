@@ -3,6 +3,7 @@
  * imports (https://github.com/jsr-io/jsr/issues/1478), so `tests/publish.ts` publishes a module with the texts instead.
  */
 
+export { default as preact } from "htm/preact/standalone" with { type: "text" };
 export { default as uplot } from "uplot/dist/uPlot.iife.min.js" with { type: "text" };
 export { default as uplotCss } from "uplot/dist/uPlot.min.css" with { type: "text" };
 export { default as api } from "./api.js" with { type: "text" };
@@ -13,7 +14,6 @@ export { default as main } from "./main.js" with { type: "text" };
 export { default as members } from "./members.js" with { type: "text" };
 export { default as css } from "./page.css" with { type: "text" };
 export { default as page } from "./page.html" with { type: "text" };
-export { default as preact } from "./preact.js" with { type: "text" };
 export { default as ring } from "./ring.js" with { type: "text" };
 export { default as ring_shape } from "./ring_shape.js" with { type: "text" };
 export { default as slow } from "./slow.js" with { type: "text" };

@@ -57,12 +57,12 @@ const ASK_ERRORS: readonly AskErrorCode[] = [
 ];
 
 /**
- * A message to an actor of another node. The number in its frame is 0 if the sender expects no reply. Otherwise it is
- * the number that the sender has given the request, plus one.
+ * A message to an actor of another node. The request number in the frame's header is 0 if the sender expects no reply.
+ * Otherwise it is the id of the sender's `ask` call, plus one.
  */
 export const CONTROL = packed(48, "control", { to: name, kind: name, from: name, body: anything });
 
-/** The reply to a `CONTROL` message. Its frame has the same number. `failure` is null if the actor has answered. */
+/** The reply to a `CONTROL` message, with that message's request number. `failure` is null if the actor answered. */
 export const CONTROL_REPLY = packed(49, "control-reply", {
   to: name,
   from: name,

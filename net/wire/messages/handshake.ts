@@ -125,7 +125,7 @@ function decodeFacts(frame: Frame): Facts {
 
 const PEER = 1;
 
-/** The message with which the connecting side begins. */
+/** The first message of the handshake, sent by the side that has opened the connection. */
 export const HELLO: Message<Hello> = {
   number: 1,
   name: "hello",
@@ -220,5 +220,5 @@ export const ABOUT: Message<About> = {
 /** Asks whether the other side is alive. */
 export const PING: Message<null> = { number: 4, name: "ping", encode() {}, decode: () => null };
 
-/** The answer to a ping, with the ping's number. */
+/** The answer to a ping. Its header repeats the request number of the ping. */
 export const PONG: Message<null> = { number: 5, name: "pong", encode() {}, decode: () => null };

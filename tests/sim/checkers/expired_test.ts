@@ -7,7 +7,7 @@ import { untilExpired } from "./expired.ts";
 import type { History } from "../history.ts";
 import { planOf } from "../plan.ts";
 
-Deno.test("untilExpired repeats each read until it succeeds, after all faults have ended (seed 1801610072)", async () => {
+Deno.test("the simulator's final check of expired keys repeats failed reads until they succeed (seed 1801610072)", async () => {
   let reads = 0;
   let nowMs = 0;
   const client = {

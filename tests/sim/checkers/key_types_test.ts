@@ -63,7 +63,7 @@ Deno.test("a set or delete of a counter replaces the increments before it, and n
   verdict([BACK], story("1001", true));
 });
 
-Deno.test("if two clients set a counter at the same time, one value stays; both are gone only after a delete", () => {
+Deno.test("after two concurrent sets of a counter, the checkers expect one value, unless it was deleted", () => {
   const story = (number: string, isDeleted = false) => (k: Story) => {
     k.put("1", { ...BLIND, atMs: [0, 10] });
     k.put("10", { ...BLIND, atMs: [20, 40] });
@@ -91,7 +91,7 @@ Deno.test("when a counter expires, its increments are gone, and later ones must 
   verdict([SHOWN], story("101"));
 });
 
-Deno.test("a listing must show every item that was there all the time, with all its values", () => {
+Deno.test("the checkers expect a listing to show all values of each item that existed throughout", () => {
   const story = (...values: string[]) => (k: Story) => {
     k.put("a", { key: "item1" });
     k.put("b", { key: "item1" }); // concurrent, because it has no context

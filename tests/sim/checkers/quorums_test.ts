@@ -23,7 +23,7 @@ Deno.test("the checkers report a call that found no quorum although enough repli
   }
 });
 
-Deno.test("the checkers accept a failed call if it had little time, too few replicas were up, or the quorum was not the reason", () => {
+Deno.test("the checkers excuse a failed call if its timeout was short, too few replicas were up, or its error is not about quorums", () => {
   assertEquals(convicted({ troubled: 1 }, { timeoutMs: 1_000 }), 0);
   assertEquals(convicted({ troubled: 1 }, { quorum: 3 }), 0);
   assertEquals(convicted({ troubled: 2 }, {}), 0);

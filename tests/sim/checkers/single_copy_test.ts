@@ -64,7 +64,7 @@ Deno.test("the checkers find no error if a stale read shows only the first of tw
   assertEquals(check(history), []);
 });
 
-Deno.test("lateRetries counts writes that a retry creates again after they were replaced", () => {
+Deno.test("lateRetries() finds random histories in which a retry brings back an overwritten value", () => {
   const isCalm = (script: ScriptedCall[]) => lateRetries(play(script, TEMPERS["overlapping quorums"]!)) === 0;
   assert(fc.check(fc.property(scripts, isCalm), { numRuns: 10 * RUNS }).failed);
 });

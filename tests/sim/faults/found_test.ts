@@ -201,7 +201,7 @@ Deno.test("with R = N, a write may fail with an unknown outcome if a node dies, 
   assert(failed > 0, "no write was under way at the node that died");
 });
 
-Deno.test("if a write fails because its key has too many siblings, this is not blamed on the node that is down (seed 1800800620)", () =>
+Deno.test("the availability check ignores a write that fails only because its key has too many siblings (seed 1800800620)", () =>
   onStage({ nodes: 3 }, async ({ cluster }) => {
     const client = await cluster.connect();
     for (let n = 0; n < LIMITS.siblings; n++) await client.put("key0", `${n}`);

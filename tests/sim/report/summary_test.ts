@@ -33,7 +33,7 @@ function totalsOf(histories: number, names: readonly string[]): Totals {
   return totals;
 }
 
-Deno.test("a run fails if one kind of fault, event or history never occurred in it", () => {
+Deno.test("a simulator run fails if some kind of fault, event or scenario never occurred", () => {
   assertEquals(totalsOf(ENOUGH, EVERYTHING).missing({}), []);
   for (const name of EVERYTHING) {
     const totals = totalsOf(ENOUGH, EVERYTHING.filter((other) => other !== name));
@@ -51,7 +51,7 @@ Deno.test("if a simulation run has too few histories, it is not checked for miss
   assertMatch(summarize(totals, {}, 1_000), new RegExp(`is checked from ${ENOUGH} histories on`));
 });
 
-Deno.test("with --faults, a run fails if a chosen fault was possible and never happened", () => {
+Deno.test("a simulator run with --faults fails if a chosen fault was possible but never occurred", () => {
   const none = totalsOf(ENOUGH, []);
   assertEquals(none.missing({ faults: ["loss"] }), ["loss", "operations"]);
   assertEquals(none.missing({ faults: ["power"] }), ["power", ...UNSYNCED, "operations"]);
@@ -83,7 +83,7 @@ Deno.test("with --faults, the summary says whether the chosen faults happened, a
   assertMatch(summarize(totalsOf(ENOUGH, ["operations"]), options, 1_000), /^FAILED: there was no loss: /m);
 });
 
-Deno.test("with --kind, the summary counts the histories of that kind, and does not expect every fault", () => {
+Deno.test("with --kind, the simulator counts the scenarios of that kind, and does not expect every fault", () => {
   const options = { kind: "large" } as const;
   const totals = totalsOf(ENOUGH, ["operations", "large histories"]);
   assertEquals(totals.missing(options), []);
@@ -111,7 +111,7 @@ Deno.test("the summary shows how many histories, events and faults there were", 
   assert(EVERYTHING.every((name) => new RegExp(` ${name} +[\\d,]+`).test(summary)));
 });
 
-Deno.test("a run fails if retries often bring back replaced writes (late retries)", () => {
+Deno.test("a simulator run fails if retried writes often bring back overwritten values", () => {
   const rare = totalsOf(ENOUGH, EVERYTHING);
   assert(!rare.areRetriesLate);
   const often = totalsOf(ENOUGH, [...EVERYTHING, LATE_RETRIES]);

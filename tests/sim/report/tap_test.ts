@@ -116,7 +116,7 @@ const CONVERSATION: readonly [way: string, bytes: Uint8Array, words: string][] =
   ["n1>c", frameOf(ADMIN_REPLY, { ok: true, reply: {} }, 9), "admin-reply status"],
 ];
 
-Deno.test("tap: every recorded message is shown with its type, and an answer with the key of its request", () => {
+Deno.test("recorded network traffic shows the type of each message, and labels a reply with its request's key", () => {
   assertEquals([...READINGS.keys()], MESSAGES.map(({ number }) => number));
   assertEquals([...READINGS.values()].map(({ name }) => name), MESSAGES.map(({ name }) => name));
   const spoken = spokenIn(CONVERSATION.map(([way, bytes]) => unit(way, bytes)));
@@ -125,7 +125,7 @@ Deno.test("tap: every recorded message is shown with its type, and an answer wit
   assertEquals(spoken.map(({ sizeBytes }) => sizeBytes), CONVERSATION.map(([, bytes]) => bytes.length));
 });
 
-Deno.test("tap: planted bug: one message type cannot be decoded; the test detects it", () => {
+Deno.test("planted bug: the traffic decoder lacks one message type; the test detects it", () => {
   const names = (readings: typeof READINGS) =>
     spokenIn(CONVERSATION.map(([way, bytes]) => unit(way, bytes)), readings).map(wordsOf);
   for (const number of READINGS.keys()) {
@@ -134,7 +134,7 @@ Deno.test("tap: planted bug: one message type cannot be decoded; the test detect
   }
 });
 
-Deno.test("tap: lost and repeated messages are recognised, however the byte stream is split", () => {
+Deno.test("the traffic decoder recognises lost and repeated messages, however the bytes are split", () => {
   const frames = [key, encodeUtf8("key2"), encodeUtf8("key3")].map((one) => frameOf(GET, { key: one, r: 0 }));
   const stream = concatBytes(...frames);
   const cut = fc.uniqueArray(fc.integer({ min: 1, max: stream.length - 1 }), { maxLength: 9 });
@@ -163,7 +163,7 @@ Deno.test("tap: lost and repeated messages are recognised, however the byte stre
   assertEquals(spoken.slice(3).map((one) => one.key), ["key1", "key2", "key3"]);
 });
 
-Deno.test("tap: unreadable data and incomplete messages are shown as a number of bytes", () => {
+Deno.test("recorded network traffic that cannot be decoded is shown as a number of bytes", () => {
   const whole = frameOf(GET, { key, r: 0 });
   const half = whole.subarray(0, 20);
   const noise = new Uint8Array(30).fill(255);
@@ -177,7 +177,7 @@ Deno.test("tap: unreadable data and incomplete messages are shown as a number of
   assertEquals(summary([unit("a>b", half), unit("b>a", whole)]), ["bytes 20", `get ${whole.length}`]);
 });
 
-Deno.test("tap: the start and end of each connection are recorded, and a delayed message is shown as under way", () => {
+Deno.test("recorded network traffic shows when connections open and close, and messages still in flight", () => {
   const none = new Uint8Array(0);
   const begin = [unit("a>b", none, "connect"), unit("b>a", none, "welcome")];
   const held = { ...unit("a>b", frameOf(PING, null)), held: true, arrivedMs: Infinity };

@@ -38,7 +38,7 @@ function nestingProblems(page: string): string[] {
 /** Matches everything that makes a browser load something. */
 const REFERENCES = /\b(?:src|href|srcset)\s*=|url\(|@import|\bimport\b|\bfetch\b|https?:|\/\/[a-z]+\./i;
 
-Deno.test("html: the page contains every event of the timeline, with a text for its tooltip", () => {
+Deno.test("timeline page: the page contains every event of the timeline, with a text for its tooltip", () => {
   const [data] = contentsOf(html, "script");
   const page: { events: (TimelineEvent & { label?: string; long?: string; tip?: string })[] } = JSON.parse(
     data!,
@@ -48,7 +48,7 @@ Deno.test("html: the page contains every event of the timeline, with a text for 
   assertEquals(bare, JSON.parse(JSON.stringify(events)));
 });
 
-Deno.test("html: the page is well-formed, and loads nothing from elsewhere", () => {
+Deno.test("timeline page: the page is well-formed, and loads nothing from elsewhere", () => {
   assertEquals(nestingProblems(html), []);
   assertEquals(nestingProblems(html.replace("</main>", "")).length > 0, true); // a planted error
   const page = html.replace(contentsOf(html, "script")[0]!, "");
@@ -58,7 +58,7 @@ Deno.test("html: the page is well-formed, and loads nothing from elsewhere", () 
   }
 });
 
-Deno.test("html: a browser can parse the script of the page", () => {
+Deno.test("timeline page: a browser can parse the script of the page", () => {
   const [, script] = contentsOf(html, "script");
   assert(script!.length > 10_000);
   new Function(script!); // parses the script, but does not run it
@@ -69,13 +69,13 @@ Deno.test("html: a browser can parse the script of the page", () => {
   assertEquals(scriptOf([`import { a } from "./a.js";\n\nexport const b = a;\n`]), "\nconst b = a;\n");
 });
 
-Deno.test("html: HTML in a value is escaped", () => {
+Deno.test("timeline page: HTML in a value is escaped", () => {
   assertEquals(contentsOf(html, "script").length, 2);
   assert(!html.includes(HOSTILE));
   assert(html.includes("&lt;/script&gt;&lt;script&gt;alert(&quot;&amp;amp;&quot;)"));
 });
 
-Deno.test("html: every node and client has a lane, and nodes are sorted by number", () => {
+Deno.test("timeline page: every node and client has a lane, and nodes are sorted by number", () => {
   const at = (machine: string, atMs: number): TimelineEvent => ({
     ...{ type: "fault", atMs, endMs: atMs, who: [{ machine, untilMs: atMs }], text: "x", effect: "news" },
   });
@@ -95,7 +95,7 @@ Deno.test("html: every node and client has a lane, and nodes are sorted by numbe
   }
 });
 
-Deno.test("html: a history that broke off is drawn as far as it went", () => {
+Deno.test("the timeline of an aborted simulation is drawn up to the abort", () => {
   const broken = drawTimeline(timelineOf(eyes), null);
   assertEquals(nestingProblems(broken), []);
   assert(broken.includes("a history that broke off"));

@@ -84,7 +84,7 @@ Deno.test("timeline: messages show the names of clients, and most calls begin wh
   assert(direct.length > calls.length / 2, `${direct.length} of ${calls.length}`);
 });
 
-Deno.test("timeline: a killed node is shown as down until its first sign of life", () => {
+Deno.test("timeline: a killed node is shown as down, and sends no message during that time", () => {
   const kills = ofType(events, "fault").filter(({ effect }) => effect === "down");
   assert(kills.length > 0);
   for (const { atMs, who } of kills) {

@@ -121,7 +121,7 @@ Deno.test("an endless loop ends with an error after a simulated hour, or after t
   );
 });
 
-Deno.test("a session of 5 minutes stays while it is renewed, and then expires in simulated time", async () => {
+Deno.test("a value with a 5-minute time to live stays while renewed, then expires in simulated time", async () => {
   await using cluster = await Cluster.inProcess({ seed: 1, node: { partitions: 8 } });
   await cluster.run(async () => {
     const client = await cluster.connect();
@@ -136,7 +136,7 @@ Deno.test("a session of 5 minutes stays while it is renewed, and then expires in
   });
 });
 
-Deno.test("faults that are chosen by kind continue until the cluster is healed", async () => {
+Deno.test("a simulated cluster keeps injecting the chosen kind of fault, even after 20 minutes", async () => {
   await using cluster = await Cluster.inProcess({ ...SMALL, seed: 3, faults: ["pause"] });
   await cluster.run(() => cluster.sleep(30 * 60_000));
   const late = cluster.troubles.filter(({ atMs }) => atMs > 20 * 60_000);

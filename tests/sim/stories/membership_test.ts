@@ -82,7 +82,7 @@ Deno.test("a node that holds data cannot join, and the error says so", () =>
     await client.put("k", "w", { context: (await client.get("k")).context }); // the node accepts writes again
   }));
 
-Deno.test("a single node that runs on a copy of its directory lets another node join", () =>
+Deno.test("a one-node cluster whose directory was restored from a copy still lets a node join", () =>
   onStage({ nodes: 1 }, async (stage) => {
     const { cluster, world } = stage;
     cluster.kill(0);

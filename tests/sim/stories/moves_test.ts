@@ -206,7 +206,7 @@ Deno.test("FAULTS 59: a leaving member remains a member while it keeps hints, an
     await until(() => isAtRest(client, 4));
   }));
 
-Deno.test("planted bug: a leave does not wait for hints, so the process reports a removal, not a proper leave", () =>
+Deno.test("planted bug: a member leaves before delivering its hints, so it exits as removed, not as having left", () =>
   onStage({ nodes: 5, cores: { ...UNDELIVERED, mover: { isEmptied: () => true } } }, async (stage) => {
     const { client, terminated } = await leaveWithHints(stage);
     const { reason } = await terminated;

@@ -168,7 +168,7 @@ function userOf(found: GetResult): string | undefined {
   return found.texts().includes(ENDED) ? undefined : found.text();
 }
 
-Deno.test("a session that is marked as ended stays ended if a client renews it at the same time; a deleted one may come back", () =>
+Deno.test("a login session marked as ended stays ended despite a concurrent renewal, but a deleted session may come back", () =>
   onStage({ nodes: 3, seed: 7 }, async ({ cluster, sleep }) => {
     const [ann, bob, eve] = await Promise.all([0, 1, 2].map((index) => cluster.connect({ to: [index] })));
     const [anns, bobs, eves] = [new Sessions(ann!), new Sessions(bob!), new Sessions(eve!)];
