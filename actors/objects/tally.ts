@@ -51,7 +51,7 @@ export function ageOf({ ageMs, wallMs }: Pick<Sibling, "ageMs" | "wallMs">): num
   return ageMs ?? wallMs;
 }
 
-/** Whether a sibling has increments of a counter that must still be added to its value: see {@link counted}. */
+/** Whether a sibling is a counter: it stores increments beside its value. {@link counted} adds them up. */
 export function hasTally({ tally }: Sibling): boolean {
   return tally !== undefined;
 }

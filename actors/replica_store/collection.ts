@@ -1,14 +1,17 @@
 /**
- * The rounds of tombstone collection that a node knows. `actors/repair/collector.ts` explains the rounds.
+ * Tombstones are removed in numbered rounds, which `actors/repair/collector.ts` explains. This module remembers how far
+ * this node has come. It saves three round numbers on disk, each before the node acts on it:
  *
- * Every object is sent with a stamp: the round that the sender had **announced** when it read or created the object.
- * When a hint store has **closed** a round, it holds no objects with a lower stamp, and refuses them. When a replica
- * store has **sealed** a round, it refuses objects with a lower stamp. Each step is durable before it takes effect.
+ * - `announced`: the node attaches this number, the stamp, to every object that it sends.
+ * - `closed`: the node's hint store has no objects with a lower stamp, and refuses them.
+ * - `sealed`: the node's replica store refuses objects with a lower stamp.
  *
- * A node is **sure** if it knows that its round numbers are not outdated. Otherwise it takes the numbers from the
- * report of one member that is sure, or else from the reports of all members. Until then, a node that is new in the
- * cluster may accept objects, because it holds no old objects. But it creates no versions in its hint store, because
- * their stamp would be too low. A node whose journal may be outdated accepts no objects until it is sure.
+ * A node is `sure` if it knows that these numbers are up to date. If it is not sure, it copies them from a member that
+ * is sure, or else asks all members. While it waits for the numbers:
+ *
+ * - A node that has just joined accepts objects. But it does not create versions for other owners in its hint store,
+ *   because they would get too low a stamp.
+ * - A node that may have been started from an old copy of its directory accepts no objects.
  */
 
 import type { NodeId } from "../objects/ids.ts";

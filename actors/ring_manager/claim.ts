@@ -177,7 +177,8 @@ function assign(input: ClaimInput, copies: number, zones: readonly number[][], s
   const { members, partitions, previous } = input;
   const hadOwned = (partition: number, { id }: Member) =>
     previous?.owners[partition]?.some((owner) => previous.members[owner]!.id === id) === true;
-  // The nodes of the network: source, sink, members, then each partition followed by its zones.
+  // The vertices of the flow graph are numbered in this order: source, sink, members, then each
+  // partition followed by its zones.
   const [source, sink, firstMember, firstPartition] = [0, 1, 2, 2 + members.length];
   const stride = 1 + zones.length;
   const flow = new Flow(
