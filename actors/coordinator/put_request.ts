@@ -85,7 +85,7 @@ export class PutUnderWay {
   #lastFailure: Failure | null = null;
   readonly nodes: Nodes;
 
-  /** @param request the client's request. With `replace`, its context is unknown until the replicas have answered */
+  /** @param request the client's request. A write that replaces all values gets its context later, from replicas */
   constructor(
     public request: PutRequest,
     readonly terms: PutTerms,

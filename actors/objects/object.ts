@@ -90,7 +90,7 @@ export interface Sibling {
 export interface StoredObject {
   /** The version vector of the object. It includes all siblings, and all versions that are known to be replaced. */
   readonly clock: Clock;
-  /** The versions that are not known to be replaced, sorted by dot; at least one. */
+  /** The current versions of the key, sorted by their names ({@link Sibling.dot}). There is at least one. */
   readonly siblings: readonly Sibling[];
   /** The client writes that are known to be replaced, except for the oldest if there were too many. */
   readonly replaced: Replaced;

@@ -70,7 +70,7 @@ export class Calls {
   #beatAt = 0;
   /** Whether the last regular check of the calls came too late by more than {@link HELD_UP_MS}. */
   #wasHeldUp = false;
-  /** If a node owes answers and sends nothing for this many times {@link BEAT_MS}, the client treats it as silent. */
+  /** A node counts as silent if it owes answers, and sends nothing for this many intervals of {@link BEAT_MS}. */
   #patienceBeats = PATIENCE_MIN_MS / BEAT_MS;
 
   constructor(addresses: readonly string[], settings: ClientSettings) {
