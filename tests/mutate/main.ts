@@ -139,9 +139,11 @@ class Run {
     this.#progress.clear();
     const { broken } = this.#reach;
     if (broken.length > 0) {
-      this.#terminal.err(`not used, for they fail without a change: ${broken.join(", ")}\n`);
+      this.#terminal.err(
+        `the score is not reliable, because these fail without a change: ${broken.join(", ")}\n`,
+      );
     }
-    return this.#report(drawn);
+    return Math.max(this.#report(drawn), broken.length > 0 ? 1 : 0);
   }
 
   /** The mutants that compile. */

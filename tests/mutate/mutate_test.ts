@@ -21,6 +21,7 @@ Deno.test("mutation testing: each kind of code gets the expected mutations", () 
   const cases: [source: string, ...changes: string[]][] = [
     ["f = a < b;", "f = a <= b;"],
     ["f = a !== b;", "f = a === b;"],
+    ["f = (a & 1) !== (b ??= c);", "f = (a & 1) === (b ??= c);"],
     ["f = a && b;", "f = a;"],
     ["f = a ? b : c;", "f = !(a) ? b : c;"],
     ["if (a) b = 1;", "if (!(a)) b = 1;"],

@@ -79,7 +79,12 @@ const plugin: Deno.lint.Plugin = {
         return {
           BinaryExpression(node) {
             const other = MISTAKEN[node.operator];
-            if (other) replace(node, `${textOf(node.left)} ${other} ${textOf(node.right)}`);
+            if (!other) return;
+            // Replace only the operator, because the text of an operand lacks its parentheses.
+            const at = source.indexOf(node.operator, node.left.range[1]);
+            const text = source.slice(node.range[0], at) + other +
+              source.slice(at + node.operator.length, node.range[1]);
+            replace(node, text, `${textOf(node)} → ${textOf(node.left)} ${other} ${textOf(node.right)}`);
           },
           LogicalExpression(node) {
             if (node.operator !== "??") replace(node, textOf(node.left));
