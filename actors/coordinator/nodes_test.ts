@@ -6,7 +6,8 @@ import { COORDINATOR_CORE } from "./core.ts";
 import { Nodes } from "./nodes.ts";
 import type { CoordinatorProtocol } from "./protocol.ts";
 
-Deno.test("nodes: a new ring makes the coordinator forget everything about nodes that are not in it", () => {
+/** The first of three members, whose clock stands at 0. */
+function firstOfThree() {
   const ids = ["a", "b", "c"].map((name) => name.repeat(32));
   const members = ids.map((id) => ({ id, address: `${id[0]}:1`, zone: "z", weight: 1 }));
   const seed = { clusterId: "00".repeat(16), cluster: "c", n: 1, partitions: 1, member: members[0]! };
@@ -18,6 +19,21 @@ Deno.test("nodes: a new ring makes the coordinator forget everything about nodes
     ring,
     () => false,
   );
+  return { nodes, ids, members, ring };
+}
+
+Deno.test("nodes: a request waits four times as long as the fastest other node usually needs, but at most 500 ms", () => {
+  const { nodes, ids } = firstOfThree();
+  const [self, fast, slow] = ids as [string, string, string];
+  for (let i = 0; i < 200; i++) {
+    nodes.onAnswer(fast, -10);
+    nodes.onAnswer(slow, -300);
+  }
+  assertEquals([ids, [self, slow], [self]].map((some) => Math.round(nodes.patienceMs(some))), [40, 500, 0]);
+});
+
+Deno.test("nodes: a new ring makes the coordinator forget everything about nodes that are not in it", () => {
+  const { nodes, ids, members, ring } = firstOfThree();
   for (const id of ids) {
     nodes.latencies.observe(id, 8, 0);
     nodes.lost.add(id);

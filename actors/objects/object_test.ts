@@ -187,8 +187,9 @@ Deno.test("new version: the time at which a value expires is stored in whole mil
 Deno.test("object: verifyValues() detects a value that does not match its checksum", () => {
   const one = minted(null, write(1, at(A, 1)));
   assert(verifyValues(one));
-  const [sibling] = one.siblings;
-  assert(!verifyValues({ ...one, siblings: [{ ...sibling!, value: new TextEncoder().encode("baz1") }] }));
+  const good = one.siblings[0]!;
+  const bad = { ...good, value: new TextEncoder().encode("baz1") };
+  for (const siblings of [[bad], [bad, good], [good, bad]]) assert(!verifyValues({ ...one, siblings }));
 });
 
 Deno.test("new version: a client's next write replaces its own last write, but no sibling that it has not read", () => {
