@@ -159,9 +159,10 @@ const NOTHING: StoredObject = { clock: EMPTY_CLOCK, siblings: [], replaced: NONE
  *   return { context: [], value, crc32c: crc32c(value), requestId: `${n}`.padStart(32, "0"), wallMs: 0, dot };
  * };
  * const one = mint(null, write(1));
- * assert(one.ok);
+ * if (!one.ok) throw new Error(one.message);
  * const two = mint(one.object, write(2)); // no context: concurrent
- * assert(two.ok && two.object.siblings.length === 2);
+ * if (!two.ok) throw new Error(two.message);
+ * assert(two.object.siblings.length === 2);
  * const three = mint(two.object, { ...write(3), context: two.object.clock });
  * assert(three.ok && three.object.siblings.length === 1);
  * ```
