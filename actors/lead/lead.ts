@@ -15,8 +15,10 @@ import type { Failure } from "../coordinator/protocol.ts";
 import type { Liveness } from "../gossiper/rumour.ts";
 import type { GossiperProtocol } from "../gossiper/protocol.ts";
 import { youngest } from "../objects/conflicts.ts";
-import type { NodeId } from "../objects/ids.ts";
+import type { NodeId, RequestId } from "../objects/ids.ts";
 import { CoordinatorClient } from "../requests/coordinator_client.ts";
+import { LIMITS } from "../runtime/limits.ts";
+import { Recent } from "../runtime/recent.ts";
 import { type Done, JoinedRequests } from "../requests/joined_requests.ts";
 import { Questions } from "../requests/questions.ts";
 import { partitionOf, preferenceList, type Ring } from "../ring_manager/ring.ts";
@@ -57,6 +59,8 @@ class Lead {
   readonly coordinator: CoordinatorClient;
   readonly questions = new Questions();
   readonly #changes = new JoinedRequests<ChangeOutcome>();
+  /** The request ids of the latest changes that this node has begun. */
+  readonly #begun = new Recent<RequestId, true>(LIMITS.recentRequests);
 
   constructor(readonly options: LeadOptions, readonly context: ActorContext<LeadProtocol>) {
     this.coordinator = new CoordinatorClient(context);
@@ -100,6 +104,10 @@ class Lead {
     deadline: number,
     patient: boolean,
   ): Promise<ChangeOutcome> {
+    // A message may arrive twice. The first attempt may have answered that it certainly changed nothing, so there must
+    // be no second attempt (simulator seed 9107195).
+    if (this.#begun.get(requestId)) return failure("timeout", "this change was tried before", false);
+    this.#begun.set(requestId, true);
     const remainingMs = () => deadline - this.#now();
     const late = failure("overloaded", "too many changes of this key at the same time; try again", true);
     if (remainingMs() <= 0) return late;
