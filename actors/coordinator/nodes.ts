@@ -31,7 +31,7 @@ const PROBE_MS = 200;
 /** The key that a probe reads. Any key works, because only the fact that the node answers matters. */
 const ANY_KEY = Uint8Array.of(0);
 
-/** What the coordinator knows about one node: references to its actors, and when it last answered. */
+/** The coordinator's record of one node: references to its actors, and when it last answered. */
 interface Peer {
   readonly store: Ref<ReplicaStoreProtocol>;
   readonly hints: Ref<HintStoreProtocol>;

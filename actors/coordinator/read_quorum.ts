@@ -73,7 +73,7 @@ export class ReadQuorum {
   #asked: readonly NodeId[];
   /** The answers of the nodes in `#asked`, in the same order. An entry is undefined until the node has answered. */
   readonly #findings: (Finding | undefined)[] = [];
-  /** What the first node has answered. `#isMixed` below is true if another node has answered something different. */
+  /** The first node's answer. `#isMixed` below is true if another node has answered something different. */
   #first: Finding | undefined;
   #isMixed = false;
   #doubted = NOBODY;

@@ -36,7 +36,7 @@ export type Listed = {
   readonly ok: true;
   /** Ordered by partition, and within a partition by key. */
   readonly keys: readonly ListedKey[];
-  /** Where the next request continues; null if the listing is complete. */
+  /** The place at which the next request continues; null if the listing is complete. */
   readonly next: Place | null;
 };
 

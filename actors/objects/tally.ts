@@ -268,7 +268,7 @@ export function shortened(sibling: Sibling): Sibling {
   return left.length === 0 ? rest : { ...rest, tally: encodeTally({ changedMs, entries: left }) };
 }
 
-/** Of two copies of a counter's version, returns the one whose list of increments has not been compacted yet. */
+/** Compares two copies of a counter's version. Returns the one whose list of increments has not been compacted yet. */
 export function longerCopy(a: Sibling, b: Sibling): Sibling {
   if (b.tally === undefined) return a;
   if (a.tally === undefined) return b;

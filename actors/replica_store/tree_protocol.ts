@@ -76,7 +76,7 @@ export type TreeProtocol = {
   survey: [Record<never, never>, void];
 };
 
-/** What the node's status report says about the hash trees. */
+/** The part of the node's status report about the hash trees. */
 export interface TreeStatus {
   /** How many partitions have a hash tree that does not contain all keys yet. */
   readonly unknown: number;

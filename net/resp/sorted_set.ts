@@ -27,7 +27,7 @@ export function scoreIn(argument: Uint8Array, message = "ERR value is not a vali
   return score;
 }
 
-/** What the two ends of a range are: ranks, scores, or names of members (if all members have the same score). */
+/** The kinds of bounds of a range: ranks, scores, or names of members (if all members have the same score). */
 export type Unit = "rank" | "score" | "lex";
 
 export interface Range {
