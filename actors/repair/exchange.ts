@@ -7,6 +7,9 @@
  * keys of the leaf, with a hash of each object. This node fetches the objects that differ, merges them into its own,
  * and sends the results back.
  *
+ * If this node lacks most of a partition, comparing would only cost time. Then the other owner sends the objects
+ * together with their keys, so that each record is read and sent only once.
+ *
  * Nothing is locked, and clients go on writing. If a write has reached only one side yet, its object is transferred
  * once more than necessary. That does no harm, because merging is idempotent (FAULTS 62). A failure of any kind ends
  * the exchange. The next exchange repairs the remaining differences.
@@ -17,6 +20,7 @@ import type { NodeId } from "../objects/ids.ts";
 import type { PartitionEntry, Placement, ReplicaStoreProtocol } from "../replica_store/protocol.ts";
 import {
   type Digests,
+  type KeyRequest,
   type MergeAnswer,
   NO_DIGESTS,
   type TreeProtocol,
@@ -27,7 +31,7 @@ import { sleep } from "../runtime/periodic.ts";
 import type { Body, Protocol, Ref, Reply } from "../runtime/protocol.ts";
 import type { Budget } from "./budget.ts";
 import { type Difference, differences, type KeyDifference, keyDifferences } from "./difference.ts";
-import { type Cut, isSameCut } from "./digest.ts";
+import { type Cut, decodeDigest, isSameCut } from "./digest.ts";
 
 /** A replica store on this node or another one. A request to the store rejects if it is not answered in time. */
 export interface Side {
@@ -52,6 +56,11 @@ export type Roots = readonly [mine: Uint8Array | null, theirs: Uint8Array | null
 /** Whether two owners have the same data; null if unknown. */
 export function isEqual([mine, theirs]: Roots): boolean | null {
   return mine === null || theirs === null ? null : equalBytes(mine, theirs);
+}
+
+/** Whether this node has less than a quarter as many keys as the other owner; false if unknown. */
+export function lacksMost([mine, theirs]: Roots): boolean {
+  return mine !== null && theirs !== null && 4 * decodeDigest(mine).keys < decodeDigest(theirs).keys;
 }
 
 /** Asks for the digests of at most `TREE_ITEMS` partitions. `ok` is false if an owner does not answer. */
@@ -91,6 +100,8 @@ export interface ExchangeOptions {
   readonly theirs: Side;
   /** If true, only this node receives objects, and the other owner receives none. */
   readonly isOneWay?: boolean;
+  /** Only with `isOneWay`: whether to fetch all objects of the other owner, without comparing the hash trees. */
+  readonly fetchesAll?: boolean;
   /** Into how many pieces a range is divided. Default: 16. */
   readonly fanOut?: number;
   /** How many objects are exchanged at a time. Default: 250. */
@@ -116,6 +127,7 @@ export interface Outcome {
 
 const ASK = { timeoutMs: 5_000 };
 const BUSY_MS = 10;
+const BATCH_KEYS = 250;
 /** In the budget, reading one leaf of the hash tree from the disks of both owners counts as this many bytes. */
 const LEAF_BYTES = 16 * 1024;
 
@@ -143,9 +155,30 @@ class Exchange {
   constructor(readonly options: ExchangeOptions) {}
 
   async run(): Promise<void> {
-    const open: Difference[] = [{ after: null, upTo: null }];
+    const whole = { after: null, upTo: null };
+    const open: Difference[] = this.options.fetchesAll && await this.#fetchAll() ? [] : [whole];
     for (let next = open.pop(); next !== undefined; next = open.pop()) open.push(...await this.#divide(next));
     await this.#pay();
+  }
+
+  /** Fetches all objects, page by page. Returns false if the other owner runs an older release and sends only keys. */
+  async #fetchAll(): Promise<boolean> {
+    const { placement, mine, theirs, batchKeys = BATCH_KEYS } = this.options;
+    let after: Cut = null;
+    do {
+      await this.#pay();
+      const request: KeyRequest = { ...placement, after, upTo: null, most: batchKeys, withObjects: true };
+      const { ok, keys, next, isDamaged, stamp } = await theirs.ask("treeKeys", request);
+      check(ok, "the other owner cannot list its keys");
+      const entries = keys.flatMap(({ key, object }) => object === undefined ? [] : [{ key, object }]);
+      if (stamp === undefined || entries.length < keys.length) return false;
+      for (const { key, hash, object } of keys) this.#count([key, hash, object!]);
+      if (entries.length > 0) await this.#merge(mine, entries, stamp);
+      this.isDamaged ||= isDamaged;
+      this.repaired += entries.length;
+      after = next;
+    } while (after !== null);
+    return true;
   }
 
   /** Divides a range of keys, and returns the parts that differ. If it cannot be divided, repairs its keys instead. */
@@ -171,7 +204,7 @@ class Exchange {
   }
 
   async #compareKeys({ after, upTo }: Difference): Promise<void> {
-    const { placement, mine, theirs, isOneWay = false, batchKeys = 250 } = this.options;
+    const { placement, mine, theirs, isOneWay = false, batchKeys = BATCH_KEYS } = this.options;
     let at: Cut = after;
     do {
       const stretch = { ...placement, after: at, upTo };

@@ -1,4 +1,5 @@
 import fc from "fast-check";
+import { HASH_BYTES } from "../objects/hash.ts";
 import { encodeUtf8 } from "../runtime/bytes.ts";
 import { assert, assertEquals } from "../runtime/testing/assert.ts";
 import type { KeyPage } from "../replica_store/tree_protocol.ts";
@@ -241,10 +242,10 @@ Deno.test("anti-entropy: if a replica is busy, objects are sent to it again afte
 Deno.test("anti-entropy: it leaves out damaged objects, and then does not report success", async () => {
   const damaged: Answering = async (kind, _, ask) =>
     kind === "treeKeys" ? { ...await ask(), isDamaged: true } : ask();
-  for (const at of [0, 1]) {
+  for (const [at, more] of [[0, {}], [1, {}], [1, { isOneWay: true, fetchesAll: true }]] as const) {
     const sides = await sidesOf(differing);
     const [mine, theirs] = sides.map((side, index) => index === at ? answering(side, damaged) : side);
-    const { ok, isThrough, why } = await meet(mine!, theirs!);
+    const { ok, isThrough, why } = await meet(mine!, theirs!, more);
     assertEquals([ok, isThrough, why], [false, true, "damaged data was skipped"]);
   }
 });
@@ -259,6 +260,29 @@ Deno.test("anti-entropy: a one-way exchange fetches what this replica lacks, and
   assertEquals(paid % LEAF_BYTES, bytes % LEAF_BYTES, "all transferred bytes, and a fixed price per leaf");
   assertEquals([ok, repaired, Object.keys(await contents(mine)).length], [true, 21, 41]);
   assertEquals(await contents(theirs), before);
+});
+
+Deno.test("anti-entropy: fetching everything moves each object once, and keeps the versions of this replica", async () => {
+  const theirsOnly = Array.from({ length: 700 }, (_, key) => ({ key, at: "theirs", n: 0 }));
+  const [mine, theirs] = await sidesOf([...theirsOnly, { key: 90, at: "mine", n: 0 }]);
+  const [twin, own] = [await TestSide.open(), mine.read(P, keyOf(90))!];
+  twin.write(P, keyOf(90), own);
+  await meet(twin, theirs, { isOneWay: true });
+  theirs.asked.length = 0;
+  let paid = 0;
+  const spend = (sizeBytes: number) => Promise.resolve(void (paid += sizeBytes));
+  const { ok, bytes } = await meet(mine, theirs, { isOneWay: true, fetchesAll: true, spend });
+  assertEquals([ok, paid, new Set(theirs.asked)], [true, bytes, new Set(["treeKeys"])]);
+  assertEquals(await contents(mine), await contents(twin));
+  const storedBytes = Object.entries(await contents(theirs)).flat().join("").length / 2;
+  assertEquals(bytes, storedBytes + 700 * HASH_BYTES);
+});
+
+Deno.test("anti-entropy: fetching everything also works if the other owner runs a release that sends only keys", async () => {
+  const [mine, theirs] = await sidesOf(differing.filter(({ at }) => at === "theirs"));
+  const older: Side = { ask: (kind, body) => theirs.ask(kind, { ...body, withObjects: false }) };
+  assert((await meet(mine, older, { isOneWay: true, fetchesAll: true })).ok);
+  assertEquals(await contents(mine), await contents(theirs));
 });
 
 Deno.test("anti-entropy: fetched objects are not sent back, and all transferred bytes are charged to the budget", async () => {

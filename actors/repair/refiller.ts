@@ -25,7 +25,7 @@ import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
 import { periodic } from "../runtime/periodic.ts";
 import type { Protocol } from "../runtime/protocol.ts";
 import type { Budget } from "./budget.ts";
-import { between, exchange, isEqual, rootsOf, storeOf } from "./exchange.ts";
+import { between, exchange, isEqual, lacksMost, rootsOf, storeOf } from "./exchange.ts";
 
 export type RefillerProtocol = {
   /** Fetch the data that this node lacks. Sent by a timer, and by the replica store after it has lost data. */
@@ -123,10 +123,14 @@ class Refill {
     // An owner that does not know the new ring may still accept writes that it does not send to the new owners.
     if (source.epoch < since) return false;
     if (source.same.has(partition)) return true;
+    // Compare again, because this node may just have fetched the same data from another owner.
+    const roots = (await rootsOf(this.context, owner, { epoch, partitions: [partition] })).roots[0]!;
+    if (isEqual(roots)) return true;
     const { core, budget } = this.options;
     const { isThrough, bytes } = await core.exchange({
       placement: { partition, epoch },
       isOneWay: true,
+      fetchesAll: lacksMost(roots),
       ...between(this.context, owner, budget),
     });
     this.fetchedBytes += bytes;

@@ -142,7 +142,7 @@ class ReplicaStore {
       treePieces: (body) => partitions.mayCompare(body) ? trees.pieces(body, body.most) : NO_PIECES,
       treeDigests: (body) =>
         partitions.mayCompare(body) ? trees.digests(body.partition, body.cuts) : NO_DIGESTS,
-      treeKeys: (body) => partitions.mayCompare(body) ? trees.keys(body) : NO_KEYS,
+      treeKeys: (body) => partitions.mayCompare(body) ? trees.keys(body, collection.announced) : NO_KEYS,
       treeObjects: (body) =>
         partitions.mayCompare(body)
           ? trees.objects(body.partition, body.keys, collection.announced)

@@ -32,11 +32,20 @@ export interface CutDigests extends Digests {
   readonly cuts: readonly Cut[];
 }
 
+/** A request for one page of the keys in a range. */
+export interface KeyRequest extends Stretch {
+  /** The most keys in the page. */
+  readonly most?: number;
+  /** Whether the page should contain the objects, too. Members of older releases ignore this field. */
+  readonly withObjects?: boolean;
+}
+
 /** One page of the keys in a range, in order. */
-export interface KeyPage {
+export interface KeyPage extends Partial<Stamped> {
   readonly ok: boolean;
-  /** The keys, each with the hash of its object, as `encodeHash` returns it. */
-  readonly keys: readonly { readonly key: Uint8Array; readonly hash: Uint8Array }[];
+  /** The keys, each with the hash of its object (`encodeHash`), and with the object if it was requested. */
+  readonly keys:
+    readonly ({ readonly key: Uint8Array; readonly hash: Uint8Array } & Partial<PartitionEntry>)[];
   /** The next page begins after this key; null if the range has no more keys. */
   readonly next: Uint8Array | null;
   readonly isDamaged: boolean;
@@ -68,8 +77,8 @@ export type TreeProtocol = {
   treePieces: [Stretch & { most: number }, CutDigests];
   /** Return the digest of each range between two neighbouring boundaries (`cuts`). */
   treeDigests: [Placement & { cuts: readonly Cut[] }, Digests];
-  /** Return one page of the keys in a range, with the hashes of their objects: at most `most` keys. */
-  treeKeys: [Stretch & { most?: number }, KeyPage];
+  /** Return one page of the keys in a range, with the hashes of their objects. */
+  treeKeys: [KeyRequest, KeyPage];
   treeObjects: [Placement & { keys: readonly Uint8Array[] }, Objects];
   treeMerge: [Placement & Stamped & { entries: readonly PartitionEntry[] }, MergeAnswer];
   /** Read some of the keys that the hash trees do not contain yet. Sent by the store's own timer. */

@@ -33,6 +33,7 @@ import {
   type CutDigests,
   type Digests,
   type KeyPage,
+  type KeyRequest,
   NO_KEYS,
   NO_OBJECTS,
   type Objects,
@@ -60,7 +61,7 @@ export interface TreesParts {
 type Limits = Pick<ScanOptions, "limit" | "limitBytes">;
 
 interface Slice {
-  readonly keys: readonly HashedKey[];
+  readonly keys: readonly (HashedKey & PartitionEntry)[];
   readonly isEnd: boolean;
   readonly isDamaged: boolean;
 }
@@ -166,7 +167,8 @@ export class Trees {
     return { ok: true, digests: this.#of(partition).digests(cuts).map(encoded) };
   }
 
-  async keys({ partition, after, upTo, most = PAGE_ENTRIES }: Stretch & { most?: number }): Promise<KeyPage> {
+  async keys(request: KeyRequest, stamp = 0): Promise<KeyPage> {
+    const { partition, after, upTo, most = PAGE_ENTRIES, withObjects } = request;
     const tree = this.#of(partition);
     const expected = tree.pieces(after, upTo, 1).digests[0]?.keys ?? UNKNOWN_ENTRIES;
     const limit = Math.min(PAGE_ENTRIES, most, expected + 1);
@@ -181,8 +183,8 @@ export class Trees {
     // End a full page where a leaf of the tree ends, so that the next page begins with a whole leaf.
     const end = isAll || most < PAGE_ENTRIES ? -1 : inside.findLastIndex(({ key }) => tree.hasEnd(key));
     const keys = (end < 0 ? inside : inside.slice(0, end + 1))
-      .map(({ key, hash }) => ({ key, hash: encodeHash(hash) }));
-    return { ok: true, keys, next: isAll ? null : keys.at(-1)!.key, isDamaged };
+      .map(({ key, hash, object }) => ({ key, hash: encodeHash(hash), ...withObjects && { object } }));
+    return { ok: true, keys, next: isAll ? null : keys.at(-1)!.key, isDamaged, ...withObjects && { stamp } };
   }
 
   objects(partition: number, keys: readonly Uint8Array[], stamp: number): Objects {
@@ -247,11 +249,11 @@ export class Trees {
       // Await only if the engine returned a promise. Any `await` lets other messages run, so a write could come between
       // reading the records and updating the tree.
       const page = scanned instanceof Promise ? await scanned : scanned;
-      const keys: HashedKey[] = [];
+      const keys: (HashedKey & PartitionEntry)[] = [];
       for (const { key, record } of page.entries) {
         const object = isMet ? null : objects.decode(record);
         if (object !== null) this.parts.onMet(partition, key, object);
-        if (object !== null || isMet) keys.push({ key, hash: core.objectHash(key, record) });
+        if (object !== null || isMet) keys.push({ key, hash: core.objectHash(key, record), object: record });
         else isDamaged = true;
       }
       const last = page.entries.at(-1);

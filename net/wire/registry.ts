@@ -199,8 +199,20 @@ export const CONTROL: {
       reply: record({ ok: flag, digests }),
     },
     treeKeys: {
-      body: record({ ...placement, after: cut, upTo: cut, most: optional(integer(1)) }),
-      reply: record({ ok: flag, keys: keyHashes, next: cut, isDamaged: flag }),
+      body: record({
+        ...placement,
+        after: cut,
+        upTo: cut,
+        most: optional(integer(1)),
+        withObjects: optional(flag),
+      }),
+      reply: record({
+        ok: flag,
+        keys: list(record({ key, hash, object: optional(bytes(LIMITS.messageBytes)) }), PAGE_ENTRIES),
+        next: cut,
+        isDamaged: flag,
+        stamp: optional(integer(0)),
+      }),
     },
     treeObjects: {
       body: record({ ...placement, keys: list(key, PAGE_ENTRIES) }),
