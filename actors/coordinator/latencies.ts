@@ -14,12 +14,15 @@ const WEIGHT = 1 / 8;
 
 /** The mean response time of each node, in milliseconds. */
 export class Latencies {
-  readonly measured: Map<NodeId, { readonly meanMs: number; readonly at: number }> = new Map();
+  readonly measured: Map<NodeId, { meanMs: number; at: number }> = new Map();
 
   /** Adds a measurement. `elapsedMs` is the time until the node answered, or until this node stopped waiting for it. */
   observe(node: NodeId, elapsedMs: number, nowMs: number): void {
-    const before = this.measured.has(node) ? this.of(node, nowMs) : elapsedMs;
-    this.measured.set(node, { meanMs: before + (elapsedMs - before) * WEIGHT, at: nowMs });
+    const measured = this.measured.get(node);
+    if (measured === undefined) return void this.measured.set(node, { meanMs: elapsedMs, at: nowMs });
+    const before = measured.at === nowMs ? measured.meanMs : this.of(node, nowMs);
+    measured.meanMs = before + (elapsedMs - before) * WEIGHT;
+    measured.at = nowMs;
   }
 
   /** The expected response time of a node; 0 if it was never measured. */

@@ -6,6 +6,8 @@ import type { Cut } from "./digest.ts";
 export interface Difference {
   readonly after: Cut;
   readonly upTo: Cut;
+  /** Whether the range may be equal after all, because one replica did not know the digests of its parts. */
+  readonly isUnknown?: boolean;
 }
 
 type Encoded = Uint8Array | null;
@@ -27,7 +29,7 @@ export function differences(
     const isUnknown = a === null || b === null;
     if (isUnknown || !equalBytes(a, b)) {
       const after = isOpen && isUnknown ? found.pop()!.after : cuts[i]!;
-      found.push({ after, upTo: cuts[i + 1]! });
+      found.push({ after, upTo: cuts[i + 1]!, isUnknown });
     }
     isOpen = isUnknown;
   }

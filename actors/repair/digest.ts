@@ -38,11 +38,11 @@ export function isSameDigest(a: Digest, b: Digest): boolean {
 
 type Writable = { -readonly [Field in keyof Digest]: Digest[Field] };
 
-/** Adds hashes to a digest. To remove them, pass negative numbers. */
+/** Adds hashes to a digest. To remove them, pass negative numbers. The sums are signed, which is faster. */
 export function add(sum: Writable, keys: number, low: number, high: number): void {
   sum.keys += keys;
-  sum.low = (sum.low + low) >>> 0;
-  sum.high = (sum.high + high) >>> 0;
+  sum.low = (sum.low + low) | 0;
+  sum.high = (sum.high + high) | 0;
 }
 
 export function digestOf(entries: readonly HashedKey[]): Digest {
@@ -58,5 +58,5 @@ export function encodeDigest({ keys, low, high }: Digest): Uint8Array {
 }
 
 export function decodeDigest(bytes: Uint8Array): Digest {
-  return { keys: u32At(bytes, 0), low: u32At(bytes, 4), high: u32At(bytes, 8) };
+  return { keys: u32At(bytes, 0), low: u32At(bytes, 4) | 0, high: u32At(bytes, 8) | 0 };
 }

@@ -19,6 +19,7 @@ import { encodeHash, objectHash } from "../objects/hash.ts";
 import type { NodeId } from "../objects/ids.ts";
 import type { PartitionEntry, Placement, ReplicaStoreProtocol } from "../replica_store/protocol.ts";
 import {
+  type CutDigests,
   type Digests,
   type KeyRequest,
   type MergeAnswer,
@@ -183,24 +184,36 @@ class Exchange {
 
   /** Divides a range of keys, and returns the parts that differ. If it cannot be divided, repairs its keys instead. */
   async #divide(whole: Difference): Promise<readonly Difference[]> {
-    const { placement, mine, theirs, fanOut = 16 } = this.options;
-    const { after, upTo } = whole;
-    await this.#pay();
-    const pieces = await mine.ask("treePieces", { ...placement, after, upTo, most: fanOut });
-    check(pieces.ok, "this node's hash tree is not available");
-    const { cuts, digests } = pieces;
-    if (digests.length > 1) {
-      this.#count(cuts);
-      const other = await theirs.ask("treeDigests", { ...placement, cuts });
-      check(other.ok && other.digests.length === digests.length, "the other hash tree is not available");
-      this.#count(other.digests);
-      const found = differences(cuts, digests, other.digests);
+    const { after, upTo, isUnknown } = whole;
+    // The other tree lacks some cuts of this range. It may still know the digest of the range as a whole.
+    if (isUnknown && (await this.#compare(await this.#pieces(whole, 1))).length === 0) return [];
+    const pieces = await this.#pieces(whole, this.options.fanOut ?? 16);
+    if (pieces.digests.length > 1) {
+      const found = await this.#compare(pieces);
       // If the result is the whole range again, the two trees cannot divide it: their leaves end at different keys.
       const [only] = found;
       if (only === undefined || !isSameCut(only.after, after) || !isSameCut(only.upTo, upTo)) return found;
     }
     await this.#compareKeys(whole);
     return [];
+  }
+
+  /** Divides a range of this node's tree into at most `most` pieces. */
+  async #pieces({ after, upTo }: Difference, most: number): Promise<CutDigests> {
+    const { placement, mine } = this.options;
+    await this.#pay();
+    const pieces = await mine.ask("treePieces", { ...placement, after, upTo, most });
+    check(pieces.ok, "this node's hash tree is not available");
+    return pieces;
+  }
+
+  /** Asks the other owner for its digests of these pieces, and returns the ranges that differ. */
+  async #compare({ cuts, digests }: CutDigests): Promise<readonly Difference[]> {
+    const { placement, theirs } = this.options;
+    const other = await theirs.ask("treeDigests", { ...placement, cuts });
+    check(other.ok && other.digests.length === digests.length, "the other hash tree is not available");
+    this.#count([...cuts, ...other.digests]);
+    return differences(cuts, digests, other.digests);
   }
 
   async #compareKeys({ after, upTo }: Difference): Promise<void> {

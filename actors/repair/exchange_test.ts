@@ -131,6 +131,20 @@ Deno.test("anti-entropy: one differing key among 20,000 is found with few messag
   assert(read < 400 && bytes < 10_000, `${read} records, ${bytes} bytes`);
 });
 
+Deno.test("anti-entropy: if the leaves of two trees end at different keys, equal ranges are still not listed", async () => {
+  const [mine, theirs] = [await TestSide.open(), await TestSide.open()];
+  const keys = Array.from({ length: 20_000 }, (_, n) => keyOf(100_000 + n));
+  const object = objectOf(30, 1);
+  // The other owner gets the keys of each pair in the wrong order, so its tree lacks half of the cuts.
+  keys.forEach((key, n) => [mine.write(P, key, object), theirs.write(P, keys[n ^ 1]!, object)]);
+  await Promise.all([mine.settle(), theirs.settle()]);
+  assert(theirs.trees.describe().leaves < 0.6 * mine.trees.describe().leaves);
+  mine.write(P, keys[7_000]!, objectOf(10, 8));
+  const { ok, repaired, bytes } = await meet(mine, theirs);
+  assertEquals({ ok, repaired }, { ok: true, repaired: 1 });
+  assert(bytes < 15_000, `${bytes} bytes`);
+});
+
 Deno.test("anti-entropy: it fails if a replica cannot replace its damaged object", async () => {
   const held = Array.from({ length: 100 }, (_, key) => ({ key, at: "both", n: 0 }));
   const [mine, theirs] = await sidesOf(held);

@@ -26,11 +26,14 @@
  *   when the following keys are learned.
  * - To divide a leaf, its keys must be read again. So a leaf is divided at a new cut only if it has {@link MOST_KEYS}
  *   keys. Until then, two replicas may have different cuts. They compare the ranges between the cuts that both have.
+ * - New keys often ascend, because they contain times or serial numbers. If the greatest key so far is a cut, the last
+ *   leaf ends there and an empty one begins. Then nothing has to be read.
  *
  * A leaf needs about 200 bytes of memory, or 6 to 7 bytes for each key.
  */
 
 import type { ObjectHash } from "../objects/hash.ts";
+import { compareBytes, putBytes } from "../runtime/bytes.ts";
 import { murmur3 } from "../runtime/murmur3.ts";
 import {
   add,
@@ -73,6 +76,8 @@ export class HashTree {
   readonly #leaves: Leaf[];
   /** The number of leaves whose keys must still be read from the store, to learn their digest or to divide them. */
   #unsettled: number;
+  /** The greatest key that was ever added to a leaf. It is a copy, which the next greatest key may overwrite. */
+  #greatest = new Uint8Array(0);
 
   /** @param isEmpty whether the partition is empty; otherwise all its keys must be read before the tree is known */
   constructor(
@@ -95,7 +100,8 @@ export class HashTree {
 
   /** Called when the object of a key has changed. `before` and `after` are its hashes; null if there is none. */
   change(key: Uint8Array, before: ObjectHash | null, after: ObjectHash | null): void {
-    const index = this.#indexOf(key);
+    const isGreatest = before === null && this.#raise(key);
+    const index = isGreatest ? this.#leaves.length - 1 : this.#indexOf(key);
     const leaf = this.#leaves[index]!;
     if (!leaf.isKnown) return;
     if (before !== null) add(leaf, -1, -before.low, -before.high);
@@ -104,9 +110,20 @@ export class HashTree {
     if (isCut(key, this.leafKeys)) {
       const isEnd = isSameCut(leaf.upTo, key);
       if (isEnd && after === null) return this.#joinNext(index);
-      if (!isEnd && after !== null) leaf.hasCut = true;
+      if (isGreatest) {
+        leaf.upTo = key.slice();
+        this.#leaves.push(newLeaf());
+      } else if (!isEnd && after !== null) leaf.hasCut = true;
     }
     if (this.#isToDivide(leaf)) this.#set(leaf, true, true);
+  }
+
+  /** Remembers a key if it is greater than all earlier ones. Returns whether it is. */
+  #raise(key: Uint8Array): boolean {
+    if (compareBytes(key, this.#greatest) <= 0) return false;
+    if (key.length !== this.#greatest.length) this.#greatest = new Uint8Array(key.length);
+    putBytes(this.#greatest, 0, key);
+    return true;
   }
 
   /** Marks the leaf that contains this key as unknown, because its digest may be wrong. Its keys must be read again. */
@@ -131,6 +148,7 @@ export class HashTree {
    * wrong, and returns how many it corrected.
    */
   learn(after: Cut, entries: readonly HashedKey[], isEnd: boolean): number {
+    if (entries.length > 0) this.#raise(entries.at(-1)!.key);
     let wrong = 0;
     let at = after;
     let rest = entries;
@@ -220,8 +238,10 @@ export class HashTree {
   #indexOf(key: Uint8Array): number {
     let low = 0;
     let high = this.#leaves.length - 1;
-    // Try the last leaf first, because new keys often ascend: they contain times or serial numbers.
-    if (high > 0 && !isWithin(key, this.#leaves[high - 1]!.upTo)) return high;
+    // Try the last leaves first, because ascending keys often arrive a little out of order.
+    for (let tries = 0; tries < 2 && high > 0; tries++, high--) {
+      if (!isWithin(key, this.#leaves[high - 1]!.upTo)) return high;
+    }
     while (low < high) {
       const middle = (low + high) >>> 1;
       if (isWithin(key, this.#leaves[middle]!.upTo)) high = middle;

@@ -46,8 +46,8 @@ class Twin {
     );
     return inside.reduce((sum, { hash }) => ({
       keys: sum.keys + 1,
-      low: (sum.low + hash.low) % 2 ** 32,
-      high: (sum.high + hash.high) % 2 ** 32,
+      low: (sum.low + hash.low) % 2 ** 32 | 0,
+      high: (sum.high + hash.high) % 2 ** 32 | 0,
     }), { keys: 0, low: 0, high: 0 });
   }
 
@@ -194,9 +194,9 @@ Deno.test("hash tree: a scan of the store detects and corrects a wrong hash", ()
   const tree = new HashTree(true, LEAF_KEYS, 1);
   const cut = [...Array(KEYS).keys()].find((n) => isCut(bytesOf(n)))!;
   tree.change(bytesOf(cut), null, hashOf(cut, 0));
-  assertEquals(tree.survey(), { after: null, keys: 1 });
-  assertEquals(tree.learn(null, [{ key: bytesOf(cut), hash: hashOf(cut, 1) }], true), 1);
-  assertEquals(tree.digest(), { keys: 1, ...hashOf(cut, 1) });
+  const stored = [{ key: bytesOf(cut), hash: hashOf(cut, 1) }];
+  assertEquals(tree.learn(null, stored, true), 1);
+  assertEquals(tree.digest(), digestOf(stored));
 });
 
 /** The average number of keys in a leaf, in the small trees of the tests below. */
@@ -245,22 +245,35 @@ Deno.test("hash tree: a new key requires a scan of the store only if it divides 
   const [plain, end] = [FIRST[0]!, FIRST.at(-1)!];
   tree.change(plain.key, null, end.hash);
   tree.change(plain.key, end.hash, plain.hash);
+  const later = SECOND[0]!;
+  tree.change(later.key, null, later.hash);
   assert(tree.isSettled);
   tree.change(end.key, null, end.hash);
-  assertEquals([tree.isSettled, tree.survey()], [false, { after: null, keys: 2 }]);
-  assertEquals(tree.learn(null, [plain, end], true), 0);
+  assertEquals([tree.isSettled, tree.survey()], [false, { after: null, keys: 3 }]);
+  assertEquals(tree.learn(null, [plain, end, later], true), 0);
   assertEquals([tree.leaves, tree.isSettled], [2, true]);
   remove(tree, end);
   assertEquals([tree.leaves, tree.isSettled], [1, true]);
 });
 
+Deno.test("hash tree: ascending keys form all their leaves without a scan of the store", () => {
+  const tree = new HashTree(true, FEW, 1);
+  const buffer = new Uint8Array(2); // the caller may use the bytes of a key again
+  for (const { key, hash } of LEAVES.flat()) {
+    buffer.set(key);
+    tree.change(buffer, null, hash);
+    assert(tree.isSettled);
+  }
+  assertEquals(tree.pieces(null, null, 100), tenLeavesTree().pieces(null, null, 100));
+});
+
 Deno.test("hash tree: a leaf that can be divided is divided only when it has too many keys", () => {
   const all = LEAVES.flat();
   const tree = new HashTree(true, FEW, all.length);
-  const last = all.at(-1)!;
-  for (const { key, hash } of all.slice(0, -1)) tree.change(key, null, hash);
-  assertEquals([tree.leaves, tree.isSettled], [1, true]);
-  tree.change(last.key, null, last.hash);
+  const [first, ...others] = all;
+  for (const { key, hash } of others.toReversed()) tree.change(key, null, hash);
+  assertEquals([tree.leaves, tree.isSettled], [2, true], "only the greatest key ends a leaf");
+  tree.change(first!.key, null, first!.hash);
   assertEquals(tree.survey(), { after: null, keys: all.length });
   assertEquals(tree.learn(null, all, true), 0);
   assertEquals([tree.leaves, tree.isSettled, tree.digest()], [11, true, digestOf(...LEAVES)]);

@@ -1,4 +1,4 @@
-import { encodeUtf8, equalBytes } from "../runtime/bytes.ts";
+import { compareBytes, encodeUtf8, equalBytes } from "../runtime/bytes.ts";
 import { type Engine, EngineError, type ScanOptions, type ScanPage } from "../../storage/engine.ts";
 import { assert, assertEquals, fail } from "../runtime/testing/assert.ts";
 import { fake } from "../runtime/testing/fake.ts";
@@ -218,7 +218,7 @@ Deno.test("trees: a write that did not update its hash tree is detected, counted
   await settle(corrected.trees);
   assertEquals([trees.root(LEFT), trees.describe().wrong], [corrected.trees.root(LEFT), 1]);
   void engine.write([{ partition: LEFT, key: other, record: OTHER }]);
-  for (const key of keys.filter((key) => key !== one && key !== other)) {
+  for (const key of keys.filter((key) => key !== one && key !== other).sort(compareBytes).reverse()) {
     void engine.write([{ partition: LEFT, key, record: OBJECT }]);
     trees.onCommit(LEFT, key, null, OBJECT); // the survey that divides the leaf detects the write
   }

@@ -123,7 +123,8 @@ export class RealDisk implements Disk {
 
   exists(path: string): boolean {
     try {
-      Deno.lstatSync(path);
+      // `existsSync` is faster. But it does not see a broken symbolic link, and does not report errors.
+      if (!fs.existsSync(path)) Deno.lstatSync(path);
       return true;
     } catch (error) {
       const failure = asDiskError(error, path);
