@@ -1,7 +1,7 @@
 import type { Failure } from "../actors/coordinator/protocol.ts";
 import type { Refusal } from "../actors/ring_manager/protocol.ts";
 import type { Client } from "../net/client/client.ts";
-import { formatAddress } from "../net/wire/address.ts";
+import { formatAddress } from "../actors/runtime/address.ts";
 import type { Context } from "./command.ts";
 
 export type NodeClient = Pick<

@@ -4,7 +4,7 @@ import { copyFileSync, cpSync, rmSync, statSync, writeFileSync } from "node:fs";
 import denoJson from "../deno.json" with { type: "json" };
 
 const ROOT = new URL("../", import.meta.url).pathname;
-const ENTRY = "net/api/client.ts";
+const ENTRY = "net/api/client_mod.ts";
 const X509 = "@peculiar/x509";
 
 /** Build the package in the folder `output`, which is replaced. */

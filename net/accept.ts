@@ -2,7 +2,7 @@ import type { ActorContext } from "../actors/runtime/actor.ts";
 import { type Connection, type Listener, NetworkError } from "../actors/runtime/environment.ts";
 import { LIMITS } from "../actors/runtime/limits.ts";
 import { sleep } from "../actors/runtime/periodic.ts";
-import type { Protocol } from "../actors/runtime/protocol.ts";
+import type { Protocol } from "../actors/runtime/messages.ts";
 
 /**
  * Accept connections until the socket is closed. After an error such as "out of file descriptors", pauses and goes on,

@@ -1,40 +1,42 @@
 /** Starts a node: its port, its data directory, its identity, and its supervision tree (`actors/node/tree.ts`). */
 
-import { Access } from "../actors/access/access.ts";
 import { clearSnapshot } from "../actors/node/backup.ts";
 import { openJournal, ringOf } from "../actors/node/data_directory.ts";
 import type { NodeJournal } from "../actors/node/node_journal.ts";
 import { Reserve, reserveDisk } from "../actors/node/reserve.ts";
 import { nodeTree } from "../actors/node/tree.ts";
-import { roundFacts, savedRounds } from "../actors/node/trust.ts";
-import { Budget } from "../actors/repair/budget.ts";
-import { Collection } from "../actors/replica_store/collection.ts";
 import { CountedLog } from "../actors/runtime/counted_log.ts";
 import type { Endpoint, Environment, Network } from "../actors/runtime/environment.ts";
-import { ActorSystem } from "../actors/runtime/mod.ts";
+import type { ActorSystem } from "../actors/runtime/mod.ts";
 import { absolutePath, realEnvironment } from "../actors/runtime/real/mod.ts";
-import * as passwords from "../actors/runtime/real/passwords.ts";
-import { Tracer } from "../actors/runtime/tracing.ts";
-import { EngineError } from "../storage/engine.ts";
+import type { Tracer } from "../actors/runtime/tracing.ts";
 import type { EngineName } from "../storage/engines.ts";
-import { refuseSecondProcess } from "./address_memory.ts";
+import { refuseSecondProcess } from "../actors/node/saved_addresses.ts";
 import { openHttpOf } from "./http/http_options.ts";
 import { HttpPort } from "./http/http_port.ts";
 import { TraceExport } from "./http/trace_export.ts";
 import { listen } from "./native/listener.ts";
-import { allCores, type NodeCores } from "./node_cores.ts";
-import { drain, DRAIN_MS, LEFT, Life, REMOVED } from "./node_life.ts";
-import { type NodeOptions, settingsOf } from "./node_options.ts";
-import { type Materials, partsOf, type Prepared, VERSION } from "./node_parts.ts";
-import { RequestFigures } from "./request_figures.ts";
-import { formatAddress } from "./wire/address.ts";
+import { NODE_CORES } from "../actors/node/cores.ts";
+import type { Version } from "../actors/node/facts.ts";
+import { outsideOf, type Ports } from "./doors.ts";
+import { LISTENER_CORE } from "./native/listener_options.ts";
+import { identify } from "./wire/greet.ts";
+import { PROTOCOL_VERSION } from "./wire/messages/handshake.ts";
+import { drain, DRAIN_MS, LEFT, Life, REMOVED } from "../actors/node/life.ts";
+import { type NodeOptions, settingsOf } from "../actors/node/options.ts";
+import { type Materials, materialsOf, partsOf, VERSION } from "../actors/node/parts.ts";
+import { formatAddress } from "../actors/runtime/address.ts";
 import { renew, secured, secureNetworkOf } from "./wire/secured.ts";
 
 export { LEFT, REMOVED, VERSION };
-export type { EngineName, NodeCores, NodeOptions };
+export type { EngineName, NodeOptions };
 
-/** The name of the table of users in the journal. */
-const USERS = "users";
+const CORES = { ...NODE_CORES, listener: LISTENER_CORE };
+
+/** The decisions that a test replaces. `version`: the protocol version to speak, to imitate an older release. */
+export type NodeCores =
+  & { readonly [Part in keyof typeof CORES]?: Partial<(typeof CORES)[Part]> }
+  & { readonly version?: Version };
 
 /** A running node. */
 export class Node implements AsyncDisposable {
@@ -53,10 +55,9 @@ export class Node implements AsyncDisposable {
 
   /** @ignore */
   private constructor(
-    { system, journal, life, traces }: Materials,
+    { system, journal, life }: Materials,
+    { socket: { endpoint }, http, traces }: Ports,
     log: CountedLog,
-    endpoint: Endpoint,
-    http: HttpPort | null,
   ) {
     this.#system = system;
     this.#life = life;
@@ -75,16 +76,16 @@ export class Node implements AsyncDisposable {
   }
 
   /**
-   * Start a node. Resolves when the node serves requests.
-   *
-   * @throws {Error} that says what is wrong and where: an option, the directory (locked, unreadable, written by a newer
-   * release), or the port (in use)
+   * Start a node. Resolves when it serves requests. Rejects if an option, the directory or the port cannot be used.
+   * The other parameters are for denamo's own tests.
    */
   static async start(
     options: NodeOptions = {},
     environment?: Environment,
-    cores: NodeCores = {},
+    planted: object = {},
   ): Promise<Node> {
+    const { version = PROTOCOL_VERSION, ...replaced } = planted as NodeCores;
+    const cores = coresWith(replaced);
     const given = settingsOf(options);
     // Make the path absolute: readers of logs and of `status` do not know the working directory of this process.
     const settings = environment ? given : { ...given, path: absolutePath(given.path) };
@@ -101,10 +102,22 @@ export class Node implements AsyncDisposable {
     try {
       journal = await openJournal(settings, { ...env, disk: reserveDisk(env.disk, reserve) });
       clearSnapshot({ settings, environment: env });
-      const isSimulated = environment !== undefined;
-      const common = { settings, env, isSimulated, cores: allCores(cores), socket, journal, reserve };
-      const prepared = { ...common, openNetwork: world.network, resp: options.resp };
-      return await Node.#compose(prepared, options, log, cores.version);
+      const address = settings.advertise ?? formatAddress(socket.endpoint);
+      const ring = await ringOf(settings, env, journal, address);
+      await refuseSecondProcess((at) => identify(env, at), journal, { path: settings.path, ring, address });
+      const life = new Life(settings, env, journal, address, ring, version);
+      const network = secureNetworkOf(env);
+      const prepared = { settings, env, isSimulated: environment !== undefined, cores, journal, reserve };
+      const materials = materialsOf(prepared, life, () => network?.authority ?? null);
+      if (network !== undefined) {
+        network.logIn = ({ name, password }) => materials.access.logIn(name, password);
+      }
+      const ports = await serve(materials, options, {
+        socket,
+        openNetwork: world.network,
+        core: cores.listener,
+      });
+      return new Node(materials, ports, log);
     } catch (error) {
       socket.close();
       await journal?.close().catch(() => {}); // the first error is the one to report
@@ -113,52 +126,9 @@ export class Node implements AsyncDisposable {
     }
   }
 
-  /** Start the actors of the node. */
-  static async #compose(
-    prepared: Prepared,
-    { http: httpOptions, tracing }: NodeOptions,
-    log: CountedLog,
-    version: NodeCores["version"],
-  ): Promise<Node> {
-    const { settings, env, socket, journal, reserve, openNetwork } = prepared;
-    const address = settings.advertise ?? formatAddress(socket.endpoint);
-    const ring = await ringOf(settings, env, journal, address);
-    await refuseSecondProcess(env, journal, { path: settings.path, ring, address });
-    const life = new Life(settings, env, journal, address, ring, version);
-    const { nodeId: node, bootId } = life.facts;
-    const collection = new Collection({
-      node,
-      ...savedRounds(journal, ring),
-      members: () => life.ring.members.map(({ id }) => id),
-      save: (said) => journal.setAll(roundFacts(life.ring.clusterId, said)),
-    });
-    const budget = new Budget(env.clock);
-    const tracer = new Tracer({ node: address, process: bootId, clock: env.clock });
-    const traces = tracing === undefined ? null : exportOf(tracing, env, openNetwork, tracer);
-    const system = new ActorSystem({ node, environment: env, tracer });
-    const access = accessOf(env, journal, life);
-    const openHttp = openHttpOf(httpOptions);
-    const http = httpOptions === undefined ? null : await HttpPort.open(httpOptions, env.log);
-    void system.terminated.then(() => http?.close());
-    if (openHttp !== null) {
-      env.log.warn("other machines can read this node's metrics without encryption", { open: openHttp });
-    }
-    const figures = new RequestFigures();
-    const shared = { life, system, budget, figures, collection, access, traces, http, openHttp };
-    const materials = { ...prepared, ...shared };
-    await system.start(nodeTree(partsOf(materials)));
-    reserve.keep();
-    void system.terminated.then(() => reserve.stop());
-    void system.terminated.then(() => budget.close());
-    env.log.info("serving", { address, node, epoch: life.ring.epoch });
-    return new Node(materials, log, socket.endpoint, http);
-  }
-
   /**
    * Use other secrets, or another certificate for HTTP, while the node serves. Processes that know none of the new
-   * secrets are disconnected.
-   *
-   * @throws {Error} if the secrets cannot be used; then the node keeps the old ones
+   * secrets are disconnected. If the secrets cannot be used, the call rejects, and the node keeps the old ones.
    */
   async renew({ secrets = [], http }: Pick<NodeOptions, "secrets" | "http">): Promise<void> {
     if (secrets.length > 0) await renew(this.#life.environment, { secrets });
@@ -191,6 +161,29 @@ export class Node implements AsyncDisposable {
   }
 }
 
+/** Opens the other ports of a node, and starts its actors. */
+async function serve(
+  materials: Materials,
+  { http: httpOptions, resp, tracing }: NodeOptions,
+  native: Pick<Ports, "socket" | "openNetwork" | "core">,
+): Promise<Ports> {
+  const { env, reserve, budget, life, tracer, system } = materials;
+  const traces = tracing === undefined ? null : exportOf(tracing, env, native.openNetwork, tracer);
+  const openHttp = openHttpOf(httpOptions);
+  const http = httpOptions === undefined ? null : await HttpPort.open(httpOptions, env.log);
+  void system.terminated.then(() => http?.close());
+  if (openHttp !== null) {
+    env.log.warn("other machines can read this node's metrics without encryption", { open: openHttp });
+  }
+  const ports = { ...native, resp, http, openHttp, traces };
+  await system.start(nodeTree(partsOf(materials, outsideOf(materials, ports))));
+  reserve.keep();
+  void system.terminated.then(() => reserve.stop());
+  void system.terminated.then(() => budget.close());
+  env.log.info("serving", { address: life.facts.address, node: life.facts.nodeId, epoch: life.ring.epoch });
+  return ports;
+}
+
 function exportOf(
   { endpoint, sample = 1 }: NonNullable<NodeOptions["tracing"]>,
   { clock, log }: Environment,
@@ -202,26 +195,13 @@ function exportOf(
   return new TraceExport({ endpoint, tracer, network, clock, log });
 }
 
-/** Read the table of users from the journal, and let these users log in. */
-function accessOf(env: Environment, journal: NodeJournal, life: Life): Access {
-  const network = secureNetworkOf(env);
-  const access = new Access({
-    node: life.facts.nodeId,
-    members: () => life.ring.members.map(({ id }) => id),
-    saved: journal.get(USERS),
-    async save(users) {
-      try {
-        await journal.set(USERS, users);
-        return true;
-      } catch (error) {
-        if (!(error instanceof EngineError)) throw error;
-        env.log.error("the users cannot be saved", { why: error.message });
-        return false;
-      }
-    },
-    passwords,
-    authority: () => network?.authority ?? null,
-  });
-  if (network !== undefined) network.logIn = ({ name, password }) => access.logIn(name, password);
-  return access;
+/** Returns the decision functions of a node. Throws if one of the `replaced` functions does not exist. */
+function coresWith(replaced: Omit<NodeCores, "version">): typeof CORES {
+  const cores: Record<string, object> = { ...CORES };
+  for (const [part, functions] of Object.entries(replaced)) {
+    const unknown = Object.keys(functions).find((name) => !(name in (cores[part] ?? {})));
+    if (unknown !== undefined) throw new RangeError(`cores: ${part}.${unknown} does not exist`);
+    cores[part] = { ...cores[part], ...functions };
+  }
+  return cores as typeof CORES;
 }

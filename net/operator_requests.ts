@@ -8,7 +8,7 @@ import { narrowed, readable } from "../actors/listing/rights.ts";
 import type { OperatorProtocol } from "../actors/operator/protocol.ts";
 import type { ActorContext } from "../actors/runtime/actor.ts";
 import type { Environment } from "../actors/runtime/environment.ts";
-import { AskError, type AskKind, type Body, type Protocol, type Reply } from "../actors/runtime/protocol.ts";
+import { AskError, type AskKind, type Body, type Protocol, type Reply } from "../actors/runtime/messages.ts";
 import { shape, ShapeError } from "../actors/runtime/shape.ts";
 import { Client } from "./client/client.ts";
 import { DenamoError } from "./client/errors.ts";

@@ -9,7 +9,7 @@
  */
 
 import { mayDo, type Role, type User } from "../actors/access/users.ts";
-import type { Failure, GetOutcome, OriginProtocol, PutOutcome } from "../actors/coordinator/protocol.ts";
+import type { Failure, GetOutcome, PutOutcome } from "../actors/coordinator/protocol.ts";
 import {
   type ClientContext,
   CoordinatorClient,
@@ -32,21 +32,13 @@ import type {
 import { narrowed, readable } from "../actors/listing/rights.ts";
 import { clientKeyOf, storedKeyOf } from "../actors/objects/stored_key.ts";
 import { LIMITS } from "../actors/runtime/limits.ts";
-import { AskError, type Ref } from "../actors/runtime/protocol.ts";
+import { AskError, type Ref } from "../actors/runtime/messages.ts";
 import { definitely } from "./client/errors.ts";
 import type { RequestFigures } from "./request_figures.ts";
 import { validateKey, validateValue } from "./client/validate.ts";
 import type { ContextSeal } from "./native/context_seal.ts";
 
 export type { PutTerms };
-
-/** The messages of every actor that serves clients at a port. */
-export type PortProtocol = OriginProtocol & {
-  /** The node is stopping: accept nothing more. The reply is the number of answers that clients still wait for. */
-  drain: [Record<never, never>, { waiting: number }];
-  /** The coordinator has crashed, and has lost its requests. Answer them with a failure. */
-  abandoned: [Record<never, never>, void];
-};
 
 /** Returns why a user may not read or write a stored key; null if he may. `user` is null if nobody has to log in. */
 export function refusalOf(user: User | null, role: Role, key: Uint8Array): Failure | null {

@@ -45,7 +45,7 @@ const PURE = new Set([
     "msgpack",
     "murmur3",
     "periodic",
-    "protocol",
+    "messages",
     "recent",
     "restart_policy",
     "byte_reader",
@@ -62,7 +62,7 @@ const PURE = new Set([
     .map((name) => `storage/lsm/${name}.ts`),
   ...["options", "pick", "table_key", "version", "write_control"].map((name) => `storage/lsm/${name}.ts`),
   "actors/requests/questions.ts",
-  "net/wire/address.ts",
+  "actors/runtime/address.ts",
   "net/wire/frame.ts",
   "net/client/suggest.ts",
   "storage/engine.ts",
@@ -204,9 +204,9 @@ Deno.test("deno task doc documents every export", () => {
   assertEquals(denoJson.tasks.doc.command.split(" ").filter((word) => word.endsWith(".ts")), paths);
 });
 
-Deno.test("the documentation of mod.ts fits on three screens: at most 200 lines", () => {
+Deno.test("the documentation of mod.ts fits on three screens of 60 lines", () => {
   const lines = run(Deno.execPath(), ["doc", "mod.ts"]).split("\n").length - 1;
-  assert(lines <= 200, `${lines} lines`);
+  assert(lines <= 180, `${lines} lines`);
 });
 
 Deno.test("only the real environment, the CLI and tests use clocks, disks and the network directly", () => {

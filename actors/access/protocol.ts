@@ -1,4 +1,6 @@
-import type { Role, User } from "./users.ts";
+import { decodeUsers, type Role, type User } from "./users.ts";
+import { bytes, flag, integer, nullable, type ProtocolOf, record, type Shape } from "../runtime/shape.ts";
+import { LIMITS } from "../runtime/limits.ts";
 
 /** Adds or removes a user, or sets a new password. */
 export type UserChange = {
@@ -23,12 +25,24 @@ export type AccessStatus = {
   readonly authority: string | null;
 };
 
-/** Tables of users are sent as `encodeUsers` encodes them. */
-export type AccessProtocol = {
+/** A table of users, as `encodeUsers` encodes it. */
+const users: Shape<Uint8Array> = (value, path) => {
+  const table = bytes(LIMITS.frameBytes)(value, path);
+  decodeUsers(table);
+  return table;
+};
+
+export const ACCESS_MESSAGES = {
   /** Return this member's table, or null if its checksum is `digest`: then the sender has the same table. */
-  read: [{ readonly digest: number | null }, { readonly users: Uint8Array | null }];
+  read: {
+    body: record({ digest: nullable(integer(0, 0xffff_ffff)) }),
+    reply: record({ users: nullable(users) }),
+  },
   /** Merge newer records into this member's table. `isSaved` says whether the merged table is durable. */
-  write: [{ readonly users: Uint8Array }, { readonly isSaved: boolean }];
+  write: { body: record({ users }), reply: record({ isSaved: flag }) },
+};
+
+export type AccessProtocol = ProtocolOf<typeof ACCESS_MESSAGES> & {
   change: [UserChange, UserOutcome];
   /** Compare the table of users with those of other members. Sent by the actor's own timer. */
   compare: [Record<never, never>, void];

@@ -10,7 +10,7 @@
 
 import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
 import { crc32c } from "../runtime/crc32c.ts";
-import type { Handlers, Ref } from "../runtime/protocol.ts";
+import type { Handlers, Ref } from "../runtime/messages.ts";
 import { LIMITS } from "../runtime/limits.ts";
 import { NumberMap } from "../runtime/number_map.ts";
 import { Recent } from "../runtime/recent.ts";
@@ -35,6 +35,7 @@ import type {
   GetOutcome,
   GetRequest,
   OriginProtocol,
+  PortProtocol,
   PutOutcome,
   PutRequest,
 } from "./protocol.ts";
@@ -80,15 +81,13 @@ export function coordinator(options: CoordinatorOptions): ActorSpec<CoordinatorP
         const news = await gossiper.ask("describe", {}, { timeoutMs: 1_000 }).catch(() => []);
         for (const { node, liveness } of news) started.onLiveness(node, liveness);
         // A restart loses all requests under way. Tell the listener, so that it answers their clients at once.
-        context.ref<ListenerProtocol>("listener").tell("abandoned", {});
+        context.ref<PortProtocol>("listener").tell("abandoned", {});
       }
       isRestart = true;
       return started.handlers();
     },
   };
 }
-
-type ListenerProtocol = { abandoned: [Record<never, never>, void] };
 
 type UnderWay = GetUnderWay | PutUnderWay | DeliveryUnderWay;
 

@@ -13,7 +13,7 @@ import type { Mint, ReplicaRead, ReplicaStoreProtocol, ReplicaWrite } from "../r
 import type { Ring } from "../ring_manager/ring.ts";
 import type { RingManagerProtocol } from "../ring_manager/protocol.ts";
 import type { ActorContext } from "../runtime/mod.ts";
-import type { Ref } from "../runtime/protocol.ts";
+import type { Ref } from "../runtime/messages.ts";
 import type { CoordinatorOptions } from "./coordinator.ts";
 import type { CoordinatorCore } from "./core.ts";
 import { Latencies } from "./latencies.ts";

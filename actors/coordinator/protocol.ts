@@ -2,7 +2,7 @@
  * The messages of the coordinator: requests from the listener and from other coordinators, and answers from replicas.
  */
 
-import type { Address } from "../runtime/protocol.ts";
+import type { Address } from "../runtime/messages.ts";
 import type { Traced } from "../runtime/tracing.ts";
 import type { MintAnswer, ReadAnswer, WriteAnswer } from "../replica_store/protocol.ts";
 import type { NodeId, RequestId } from "../objects/ids.ts";
@@ -13,31 +13,35 @@ import type { HintFate } from "../handoff/protocol.ts";
 import type { Delivery } from "./delivery.ts";
 
 /** Why a request failed. The network protocol sends a code as its position in this list, so only append to the list. */
-export type FailureCode =
+export const FAILURE_CODES = [
   /** Fewer than R replicas answered the read, or fewer than W acknowledged the write. */
-  | "quorum-unmet"
+  "quorum-unmet",
   /** The deadline passed. Unless `definite` is true, a write may have happened all the same. */
-  | "timeout"
+  "timeout",
   /** Refused before any work was done, because the node has too much to do. Try again later. */
-  | "overloaded"
+  "overloaded",
   /** The context is damaged, or belongs to another key or cluster. */
-  | "bad-context"
+  "bad-context",
   /** The key, the value, or the object with all siblings is larger than allowed. */
-  | "too-large"
+  "too-large",
   /** The key has the maximum number of siblings. Read it, merge the values, and write the result with the context. */
-  | "too-many-siblings"
+  "too-many-siblings",
   /** The request is invalid: R is more than N, the key is empty, the value does not match its CRC, and so on. */
-  | "bad-request"
+  "bad-request",
   /** The ring is being changed. Try again. */
-  | "ring-changing"
+  "ring-changing",
   /** No owner of the key can take the request now, or the coordinator of this node is not running. */
-  | "unavailable"
+  "unavailable",
   /** This node is stopping. The listener refuses the request before anything is done. Ask another node. */
-  | "stopping"
+  "stopping",
   /** The user does not have the right to do this. The listener refuses the request before anything is done. */
-  | "forbidden"
+  "forbidden",
   /** An increment is impossible: the value or the amount is not a number, or the sum would be too large. */
-  | "not-a-number";
+  "not-a-number",
+] as const;
+
+/** Why a request failed. */
+export type FailureCode = typeof FAILURE_CODES[number];
 
 /** A failed request. */
 export interface Failure {
@@ -148,6 +152,14 @@ export interface PutRequest extends ClientRequest {
 
 export type OriginProtocol = {
   answer: [{ ticket: number; outcome: GetOutcome | PutOutcome }, void];
+};
+
+/** The messages of every actor that serves clients at a port. */
+export type PortProtocol = OriginProtocol & {
+  /** The node is stopping: accept nothing more. The reply is the number of answers that clients still wait for. */
+  drain: [Record<never, never>, { waiting: number }];
+  /** The coordinator has crashed, and has lost its requests. Answer them with a failure. */
+  abandoned: [Record<never, never>, void];
 };
 
 export type CoordinatorProtocol = OriginProtocol & {

@@ -9,14 +9,17 @@
 
 import type { NodeId } from "../objects/ids.ts";
 import type { Member, Ring } from "../ring_manager/ring.ts";
+import { hexId, integer, record, type Shaped } from "../runtime/shape.ts";
+import { hostAndPort } from "../runtime/address.ts";
 
 /** The address of a member, as announced after one start of its process. */
-export interface Announcement {
-  readonly node: NodeId;
-  /** The start number, at least 1. It grows each time the member's process starts. */
-  readonly life: number;
-  readonly address: string;
-}
+export const announcement = record({
+  node: hexId(16),
+  /** The start number. It grows each time the member's process starts. */
+  life: integer(1, 0xffff_ffff),
+  address: hostAndPort,
+});
+export type Announcement = Shaped<typeof announcement>;
 
 export interface AddressOptions {
   own(): Announcement;

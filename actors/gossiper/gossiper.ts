@@ -4,7 +4,7 @@
  */
 
 import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
-import type { Handlers } from "../runtime/protocol.ts";
+import type { Handlers } from "../runtime/messages.ts";
 import type { CoordinatorProtocol } from "../coordinator/protocol.ts";
 import type { HandoffProtocol } from "../handoff/protocol.ts";
 import type { ProcessLife } from "../node/lives.ts";

@@ -1,18 +1,24 @@
-import type { Said } from "../replica_store/collection.ts";
 import type { Ring } from "../ring_manager/ring.ts";
-import type { Announcement } from "./addresses.ts";
+import { announcement, MOST_ANNOUNCED } from "./addresses.ts";
+import { GOSSIP_BYTES } from "./gossip_codec.ts";
 import type { MemberView } from "./membership.ts";
+import { bytes, flag, integer, list, optional, type ProtocolOf, record } from "../runtime/shape.ts";
 
-export type GossiperProtocol = {
-  gossip: [{
-    /** Encoded by `gossip_codec.ts`. */
-    message: Uint8Array;
-    /** The time on the sender's clock. */
-    wallMs: number;
-    /** The latest rounds of tombstone collection that the sender knows. */
-    collection: Said;
-    addresses?: readonly Announcement[];
-  }, void];
+export const GOSSIPER_MESSAGES = {
+  gossip: {
+    body: record({
+      /** Encoded by `gossip_codec.ts`. */
+      message: bytes(GOSSIP_BYTES),
+      /** The time on the sender's clock. */
+      wallMs: integer(0),
+      /** The latest rounds of tombstone collection that the sender knows. */
+      collection: record({ announced: integer(0), closed: integer(0), sealed: integer(0), isSure: flag }),
+      addresses: optional(list(announcement, MOST_ANNOUNCED)),
+    }),
+  },
+};
+
+export type GossiperProtocol = ProtocolOf<typeof GOSSIPER_MESSAGES> & {
   /** Send gossip to some members. Sent by the gossiper's own timer. */
   round: [Record<never, never>, void];
   ring: [{ ring: Ring }, void];

@@ -35,7 +35,7 @@ import type { RingManagerProtocol } from "../ring_manager/protocol.ts";
 import type { Ring } from "../ring_manager/ring.ts";
 import { equalBytes } from "../runtime/bytes.ts";
 import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
-import type { Handlers } from "../runtime/protocol.ts";
+import type { Handlers } from "../runtime/messages.ts";
 import { encodeHint, type HintRecord } from "./hint_record.ts";
 import { hasRoom } from "./hint_tally.ts";
 import { KeptHints, UNREADABLE } from "./kept_hints.ts";

@@ -2,6 +2,7 @@
 
 import type { Mint, PartitionEntry, ReplicaRead, ReplicaWrite, Stamped } from "../replica_store/protocol.ts";
 import type { ActorId, NodeId } from "../objects/ids.ts";
+import { integer, nullable, type ProtocolOf, record, type Shaped } from "../runtime/shape.ts";
 
 /** An object to keep for a replica that is away. If `ticket` is 0, the sender needs no answer. */
 export interface Keep extends ReplicaWrite {
@@ -23,7 +24,20 @@ export interface HintPage {
   readonly next: Uint8Array | null;
 }
 
-export type HintStoreProtocol = {
+const hintsLeft = record({
+  /** The epoch of the member's ring. It shows whether the member knows already that it must leave. */
+  epoch: integer(1),
+  /** The number of hints, including deleted ones that a crash could bring back. Null if they could not be counted. */
+  count: nullable(integer(0)),
+});
+export type HintsLeft = Shaped<typeof hintsLeft>;
+
+export const HINT_STORE_MESSAGES = {
+  /** Return how many hints a leaving member still has to hand on to other members. */
+  left: { body: record({}), reply: hintsLeft },
+};
+
+export type HintStoreProtocol = ProtocolOf<typeof HINT_STORE_MESSAGES> & {
   /** Keep an object as a hint. Answered with `coordinator.stored` when it is durable. */
   keep: [Keep, void];
   /** Read all hints for a key, merged into one object. Answered with `coordinator.replicaRead`. */
@@ -36,19 +50,10 @@ export type HintStoreProtocol = {
   page: [{ target: NodeId; after: Uint8Array | null }, HintPage];
   /** Delete hints, unless they have changed since they were read. Sent only by this node. */
   discard: [{ target: NodeId; hints: readonly Hint[]; isOutdated: boolean }, void];
-  /** Return how many hints a leaving member still has to hand on to other members. */
-  left: [Record<never, never>, HintsLeft];
   /** Refuse hints older than this round of tombstone collection, if none is stored. Sent only by this node. */
   close: [{ epoch: number }, { isClosed: boolean }];
   describe: [Record<never, never>, HintStoreStatus];
 };
-
-export interface HintsLeft {
-  /** The epoch of the member's ring. It shows whether the member knows already that it must leave. */
-  readonly epoch: number;
-  /** The number of hints, including deleted ones that a crash could bring back. Null if they could not be counted. */
-  readonly count: number | null;
-}
 
 export type HandoffProtocol = {
   /** Deliver hints. Sent by the handoff's own timer, and by the gossiper when a member is alive again. */

@@ -5,6 +5,7 @@ import type { SiblingValue } from "../objects/object.ts";
 import type { PutTerms } from "../requests/coordinator_client.ts";
 import { decodeUtf8, encodeUtf8 } from "../runtime/bytes.ts";
 import { LIMITS } from "../runtime/limits.ts";
+import { bytes, flag, integer, list, oneOf, optional, type Shaped, tagged, text } from "../runtime/shape.ts";
 
 export type Current = Omit<SiblingValue, "crc32c">;
 
@@ -17,26 +18,31 @@ export function expiryOf(value: Expiry | null): Expiry {
   return value?.expiresMs === undefined ? {} : { expiresMs: value.expiresMs };
 }
 
+const value = bytes(LIMITS.valueBytes);
+const expiresMs = optional(integer(0));
 /** Conditions for setting an expiry time: the old one is absent (`none`) or set, or the new is `later` or `sooner`. */
-export type ExpiryCondition = "none" | "some" | "later" | "sooner";
+const expiryCondition = oneOf("none", "some", "later", "sooner");
+export type ExpiryCondition = Shaped<typeof expiryCondition>;
 
-export type Change =
+export const changeShape = tagged("kind", {
   /** Replace the value if `when` holds. `greater` and `less` compare the new number with the old one, if any. */
-  | ({
-    readonly kind: "set";
-    readonly value: Uint8Array;
-    readonly when: "always" | "absent" | "present" | "greater" | "less";
-    readonly keepsExpiry: boolean;
-    readonly contentType?: string;
-  } & Expiry)
-  | { readonly kind: "delete" }
-  | { readonly kind: "append"; readonly value: Uint8Array }
+  set: {
+    value,
+    when: oneOf("always", "absent", "present", "greater", "less"),
+    keepsExpiry: flag,
+    expiresMs,
+    contentType: optional(text(255, 1)),
+  },
+  delete: {},
+  append: { value },
   /** Replace the bytes from `offset` on. A shorter value is first filled up with zeros. */
-  | { readonly kind: "overwrite"; readonly offset: number; readonly value: Uint8Array }
+  overwrite: { offset: integer(0), value },
   /** Add a decimal number, such as `-1.5`; with `isWhole`, a whole number of 64 bits. A missing value is 0. */
-  | { readonly kind: "increment"; readonly amount: string; readonly isWhole: boolean }
+  increment: { amount: text(1024), isWhole: flag },
   /** Change the expiry time of the value, if all conditions in `only` hold. */
-  | ({ readonly kind: "expire"; readonly only: readonly ExpiryCondition[] } & Expiry);
+  expire: { expiresMs, only: list(expiryCondition, 4) },
+});
+export type Change = Shaped<typeof changeShape>;
 
 export interface Effect {
   /** The new value (null deletes the key) and the options of the write. Absent if nothing is written. */

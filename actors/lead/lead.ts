@@ -24,7 +24,7 @@ import { Questions } from "../requests/questions.ts";
 import { partitionOf, preferenceList, type Ring } from "../ring_manager/ring.ts";
 import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
 import { periodic } from "../runtime/periodic.ts";
-import { AskError } from "../runtime/protocol.ts";
+import { AskError } from "../runtime/messages.ts";
 import { effectOf, ImpossibleChange } from "./change.ts";
 import type { ChangeOutcome, IdentifiedChange, LeadProtocol } from "./protocol.ts";
 

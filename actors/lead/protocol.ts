@@ -1,33 +1,54 @@
 /** The messages of the actor `lead`, which makes changes that depend on the present value of a key. */
 
-import type { ClientRequest, Failure, OriginProtocol } from "../coordinator/protocol.ts";
-import type { NodeId, RequestId } from "../objects/ids.ts";
-import type { Change, Effect } from "./change.ts";
+import { type ClientRequest, FAILURE_CODES, type OriginProtocol } from "../coordinator/protocol.ts";
+import type { NodeId } from "../objects/ids.ts";
+import { changeShape } from "./change.ts";
+import {
+  bytes,
+  flag,
+  hexId,
+  integer,
+  nullable,
+  oneOf,
+  outcome,
+  type ProtocolOf,
+  record,
+  type Shaped,
+  text,
+} from "../runtime/shape.ts";
+import { LIMITS } from "../runtime/limits.ts";
 
-export interface KeyChange {
-  readonly key: Uint8Array;
-  readonly change: Change;
-  readonly timeoutMs: number;
-}
+const identifiedChange = record({
+  key: bytes(LIMITS.storedKeyBytes, 1),
+  change: changeShape,
+  timeoutMs: integer(0),
+  /** Makes sure that a retried change is made only once. */
+  requestId: hexId(16),
+});
+export type IdentifiedChange = Shaped<typeof identifiedChange>;
+export type KeyChange = Omit<IdentifiedChange, "requestId">;
 
-/** `isWritten`: whether anything was written. `context`: the versions that the client has now seen. */
-export type ChangeOutcome =
-  | (
-    & { readonly ok: true; readonly isWritten: boolean; readonly context: Uint8Array }
-    & Pick<Effect, "answer" | "sizeBytes">
-  )
-  | Failure;
+const changeOutcome = outcome(
+  record({
+    isWritten: flag,
+    /** See `Effect` in `change.ts`, also for `sizeBytes`. */
+    answer: nullable(bytes(LIMITS.valueBytes)),
+    sizeBytes: integer(0),
+    /** The versions that the client has now seen. */
+    context: bytes(LIMITS.frameBytes),
+  }),
+  record({ code: oneOf(...FAILURE_CODES), message: text(1024), definite: flag }),
+);
+export type ChangeOutcome = Shaped<typeof changeOutcome>;
 
-/** The request id makes sure that a retried change is made only once. */
-export interface IdentifiedChange extends KeyChange {
-  readonly requestId: RequestId;
-}
+export const LEAD_MESSAGES = {
+  /** Make a change at this node, because the sender has found it to be the first reachable owner of the key. */
+  apply: { body: identifiedChange, reply: changeOutcome },
+};
 
-export type LeadProtocol = OriginProtocol & {
+export type LeadProtocol = OriginProtocol & ProtocolOf<typeof LEAD_MESSAGES> & {
   /** Find the key's lead (the first owner that can be reached), and let it make the change. Sent only by this node. */
   change: [KeyChange & Pick<ClientRequest, "patient">, ChangeOutcome];
-  /** Make a change at this node, because the sender has found it to be the first reachable owner of the key. */
-  apply: [IdentifiedChange, ChangeOutcome];
   /** The connection to a member broke. The member may have made changes without answering. Sent only by this node. */
   peerLost: [{ node: NodeId }, void];
   /** This node's coordinator has crashed, and will not answer the requests that were under way. */

@@ -24,7 +24,7 @@ import { partitionOf, preferenceList, type Ring } from "../ring_manager/ring.ts"
 import { concatBytes } from "../runtime/bytes.ts";
 import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
 import { sleep } from "../runtime/periodic.ts";
-import { AskError, type AskOptions } from "../runtime/protocol.ts";
+import { AskError, type AskOptions } from "../runtime/messages.ts";
 import {
   type Candidate,
   first,

@@ -20,7 +20,7 @@ import type { NodeJournal } from "./node_journal.ts";
 import { type BackupManifest, type NewManifest, writeManifest } from "./manifest.ts";
 import { copyFiles, filesBelow, isEmpty, namesIn, type OnProgress, removeTree } from "./files.ts";
 import { journalDirectory, markAsBackup } from "./data_directory.ts";
-import type { Settings } from "./settings.ts";
+import type { Settings } from "./options.ts";
 
 export interface BackupSource {
   readonly settings: Settings;

@@ -7,7 +7,7 @@ import { decodeUtf8, encodeUtf8, toHex } from "../runtime/bytes.ts";
 import type { Environment } from "../runtime/environment.ts";
 import { type NodeJournal, openNodeJournal } from "./node_journal.ts";
 import { forgetLives } from "./lives.ts";
-import type { Settings } from "./settings.ts";
+import type { Settings } from "./options.ts";
 import { backupFacts, newClusterFacts, NO_TRUST, trustFacts } from "./trust.ts";
 
 const VOTE = "vote";

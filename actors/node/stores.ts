@@ -10,7 +10,7 @@ import { lookInto, openEngine, type OpenEngineOptions } from "../../storage/open
 import { hintsDirectory, journalDirectory } from "./data_directory.ts";
 import type { Fact, NodeJournal } from "./node_journal.ts";
 import { type Reserve, reserveDisk } from "./reserve.ts";
-import type { Settings } from "./settings.ts";
+import type { Settings } from "./options.ts";
 import { judgeStore, mayHaveLost, savedTrust, trustFacts } from "./trust.ts";
 
 /** The journal saves the ids of the two stores under these names, to show whether a store was replaced. */

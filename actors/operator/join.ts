@@ -5,7 +5,7 @@ import type { ReplicaStoreProtocol } from "../replica_store/protocol.ts";
 import type { RingManagerProtocol } from "../ring_manager/protocol.ts";
 import { HASH_NAME, type Ring } from "../ring_manager/ring.ts";
 import { PHASE_MS } from "../ring_manager/vote.ts";
-import { AskError } from "../runtime/protocol.ts";
+import { AskError } from "../runtime/messages.ts";
 import { counted } from "./advice.ts";
 import { CHANGE_MS, currentRing, notEmpty, refusal } from "./moving.ts";
 import { ASK, isCandidate, type Operator, type OperatorOptions } from "./options.ts";

@@ -12,7 +12,7 @@ import type { RingManagerProtocol } from "../ring_manager/protocol.ts";
 import { LIMITS } from "../runtime/limits.ts";
 import type { ActorSpec } from "../runtime/mod.ts";
 import { cached } from "../runtime/periodic.ts";
-import { AskError } from "../runtime/protocol.ts";
+import { AskError } from "../runtime/messages.ts";
 import { admit } from "./admit.ts";
 import { Backups } from "./backups.ts";
 import { Health, LOOK_MS } from "./health.ts";

@@ -8,7 +8,7 @@ import type { Budget } from "../repair/budget.ts";
 import type { Collection } from "../replica_store/collection.ts";
 import type { Member } from "../ring_manager/ring.ts";
 import type { ActorContext } from "../runtime/mod.ts";
-import type { AskKind, Body, Reply } from "../runtime/protocol.ts";
+import type { AskKind, Body, Reply } from "../runtime/messages.ts";
 import type { ProcessFigures } from "../runtime/real/process.ts";
 import type { BackUp } from "./backups.ts";
 import type { Facts, Refused } from "./problems.ts";

@@ -4,7 +4,9 @@ import type { HintTarget } from "../handoff/protocol.ts";
 import type { NodeId } from "../objects/ids.ts";
 import type { Move } from "../ring_manager/plan.ts";
 import type { ClusterState, MemberState, MovesView } from "./protocol.ts";
-import { type Problem, type Severity, worstFirst } from "./verdict.ts";
+import { type Problem, type ProblemCode, type Severity, worstFirst } from "./verdict.ts";
+import { hexId, list, nullable, oneOf, real, record, type Shape, text } from "../runtime/shape.ts";
+import { LIMITS } from "../runtime/limits.ts";
 
 /** The most members that are asked for one overview. In a larger cluster, the members take turns. */
 const MOST_ASKED = 10;
@@ -34,6 +36,38 @@ export type NodeSummary = {
   readonly cpuMs: number | null;
   readonly residentBytes: number | null;
 };
+
+const figure = real(0, Number.MAX_VALUE);
+/** A text for people, such as the description of a problem. It may list the addresses of all members. */
+const words = text(512 * 1024);
+
+/** A problem that a member reports. `code` may be any text, because newer releases may have new codes. */
+const problem = record({
+  code: text(64) as Shape<ProblemCode>,
+  member: nullable(words),
+  severity: oneOf("degraded", "failing"),
+  message: words,
+  forMs: figure,
+  help: list(record({ purpose: words, command: words }), LIMITS.members),
+});
+
+/** Validates the report of another member. */
+export const summaryShape: Shape<NodeSummary> = record({
+  uptimeMs: figure,
+  problems: list(problem, 4 * LIMITS.members),
+  reads: figure,
+  writes: figure,
+  failures: figure,
+  p99Ms: nullable(figure),
+  repairs: figure,
+  equalMs: nullable(figure),
+  dashboard: nullable(text(LIMITS.nameBytes)),
+  keys: figure,
+  diskBytes: figure,
+  hints: list(record({ node: hexId(16), count: figure, bytes: figure }), LIMITS.members),
+  cpuMs: nullable(figure),
+  residentBytes: nullable(figure),
+});
 
 /** A problem, and the addresses of the members that report it. */
 export type ReportedProblem = Problem & { readonly by: readonly string[] };

@@ -20,8 +20,9 @@ import type { Refusal } from "../ring_manager/protocol.ts";
 import type { Member } from "../ring_manager/ring.ts";
 import type { BackupBegun, BackupProgress } from "./backups.ts";
 import type { Explanation } from "./explain_answer.ts";
-import type { NodeSummary, Overview } from "./overview.ts";
+import { type Overview, summaryShape } from "./overview.ts";
 import type { Verdict } from "./verdict.ts";
+import { type ProtocolOf, record } from "../runtime/shape.ts";
 
 /** A member, as this node sees it. */
 export type MemberState = Member & {
@@ -228,10 +229,13 @@ export type OperatorProtocol = {
   background: [{ set: BudgetSettings | null }, BudgetStatus];
 };
 
-/** All messages to the operator. Some of them may be sent only by members of this node's cluster. */
-export type OperatorActorProtocol = OperatorProtocol & {
-  /** Returns a short report about this node. Sent by other members. */
-  summary: [Record<never, never>, NodeSummary];
+export const OPERATOR_MESSAGES = {
+  /** Returns a short report about this node. */
+  summary: { body: record({}), reply: summaryShape },
+};
+
+/** All messages to the operator: from people and tools, from other members, and from this node. */
+export type OperatorActorProtocol = OperatorProtocol & ProtocolOf<typeof OPERATOR_MESSAGES> & {
   /** A vote on the next ring has blocked client writes for too long: end it. Sent only by this node. */
   inquire: [Record<never, never>, void];
   /** A node of another cluster has connected to this node, which is alone: see `rejoin`. Sent only by this node. */

@@ -20,7 +20,7 @@
 import type { ReplicaStoreProtocol } from "../replica_store/protocol.ts";
 import type { RingManagerProtocol } from "../ring_manager/protocol.ts";
 import type { Ring } from "../ring_manager/ring.ts";
-import { AskError } from "../runtime/protocol.ts";
+import { AskError } from "../runtime/messages.ts";
 import { errorMessage } from "../runtime/supervisor.ts";
 import { join } from "./join.ts";
 import { currentRing } from "./moving.ts";

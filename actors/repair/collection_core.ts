@@ -5,23 +5,26 @@ import type { Said } from "../replica_store/collection.ts";
 import type { Hashes, RemovableKey } from "../replica_store/removal_protocol.ts";
 import type { Ring } from "../ring_manager/ring.ts";
 import { equalBytes } from "../runtime/bytes.ts";
+import { flag, integer, type ProtocolOf, record, type Shaped, text } from "../runtime/shape.ts";
 import { LIMITS } from "../runtime/limits.ts";
 
-/** A member's report at the start of a round of tombstone collection. */
-export type Report = {
-  readonly ring: number;
+/** A random id of a member's store. It changes at every start and after every loss of data. */
+const life = text(64);
+
+/** A member's report at the start of a round of tombstone collection. `ring` is the epoch of its ring. */
+const report = record({
+  ring: integer(1),
   /** Whether the member can collect tombstones: it knows the latest ring and collection round, and lacks no data. */
-  readonly isWell: boolean;
-  readonly announced: number;
-  /** A random id of the member's store. It changes at every start and after every loss of data. */
-  readonly life: string;
-  readonly listed: number;
-};
+  isWell: flag,
+  announced: integer(0),
+  life,
+  listed: integer(0),
+});
+export type Report = Shaped<typeof report>;
 
 /** A step of a round of tombstone collection. A member refuses it if its ring or its store's id has changed. */
-export interface Step extends Pick<Report, "ring" | "life"> {
-  readonly epoch: number;
-}
+const step = { body: record({ epoch: integer(1), ring: integer(1), life }), reply: record({ ok: flag }) };
+export type Step = Shaped<typeof step.body>;
 
 /** The part of the node's status report about tombstone collection. */
 export type CollectionStatus = Said & {
@@ -33,18 +36,21 @@ export type CollectionStatus = Said & {
   readonly waitedFor: readonly NodeId[];
 };
 
-export type CollectorProtocol = {
+export const COLLECTOR_MESSAGES = {
+  list: { body: record({ ring: integer(1) }), reply: report },
+  /** From now on, mark all objects that this node reads or creates with the number of this round of collection. */
+  announce: step,
+  /** From now on, let the hint store refuse objects from before this round of tombstone collection. */
+  close: step,
+  /** From now on, let the replica store refuse objects from before this round of tombstone collection. */
+  seal: step,
+  /** Ask all owners to remove the listed tombstones and old metadata. Returns how many copies were changed. */
+  collect: { body: step.body, reply: record({ removed: integer(0) }) },
+};
+
+export type CollectorProtocol = ProtocolOf<typeof COLLECTOR_MESSAGES> & {
   /** Start a round of tombstone collection, if this node leads the rounds. Sent by the collector's own timer. */
   look: [Record<never, never>, void];
-  list: [{ ring: number }, Report];
-  /** From now on, mark all objects that this node reads or creates with the number of this round of collection. */
-  announce: [Step, { ok: boolean }];
-  /** From now on, let the hint store refuse objects from before this round of tombstone collection. */
-  close: [Step, { ok: boolean }];
-  /** From now on, let the replica store refuse objects from before this round of tombstone collection. */
-  seal: [Step, { ok: boolean }];
-  /** Ask all owners to remove the listed tombstones and old metadata. Returns how many copies were changed. */
-  collect: [Step, { removed: number }];
   describe: [Record<never, never>, CollectionStatus];
 };
 

@@ -29,7 +29,7 @@ import {
 import { equalBytes, toHex } from "../runtime/bytes.ts";
 import type { ActorContext } from "../runtime/mod.ts";
 import { sleep } from "../runtime/periodic.ts";
-import type { Body, Protocol, Ref, Reply } from "../runtime/protocol.ts";
+import type { Body, Protocol, Ref, Reply } from "../runtime/messages.ts";
 import type { Budget } from "./budget.ts";
 import { type Difference, differences, type KeyDifference, keyDifferences } from "./difference.ts";
 import { type Cut, decodeDigest, isSameCut } from "./digest.ts";

@@ -23,7 +23,7 @@ import { TREE_ITEMS } from "../replica_store/tree_protocol.ts";
 import { sourcesOf } from "../ring_manager/moves.ts";
 import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
 import { periodic } from "../runtime/periodic.ts";
-import type { Protocol } from "../runtime/protocol.ts";
+import type { Protocol } from "../runtime/messages.ts";
 import type { Budget } from "./budget.ts";
 import { between, exchange, isEqual, lacksMost, rootsOf, storeOf } from "./exchange.ts";
 

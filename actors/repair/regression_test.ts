@@ -1,7 +1,7 @@
 import type { Standing } from "../replica_store/removal_protocol.ts";
 import type { NodeId } from "../objects/ids.ts";
 import { createRing, type Ring } from "../ring_manager/ring.ts";
-import type { Address } from "../runtime/protocol.ts";
+import type { Address } from "../runtime/messages.ts";
 import { assertEquals } from "../runtime/testing/assert.ts";
 import { fateOf, resolveOutdated } from "./refiller.ts";
 

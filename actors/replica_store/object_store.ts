@@ -10,7 +10,7 @@ import { Dots } from "../objects/dots.ts";
 import type { NodeId } from "../objects/ids.ts";
 import type { StoredObject } from "../objects/object.ts";
 import type { ActorContext } from "../runtime/mod.ts";
-import type { Protocol, Ref } from "../runtime/protocol.ts";
+import type { Protocol, Ref } from "../runtime/messages.ts";
 import { CommitGroups, type Waiter } from "./commit_groups.ts";
 import type { ReplicaStoreCore } from "./options.ts";
 import type {

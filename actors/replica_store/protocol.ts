@@ -6,32 +6,59 @@
  * from the message, so that no node can pretend to be another one.
  */
 
+import { HASH_BYTES } from "../objects/hash.ts";
 import type { Seen } from "../objects/context.ts";
 import type { ExpiryStep } from "./expiry.ts";
 import type { EngineStats } from "../../storage/engine.ts";
-import type { MoveReport } from "../ring_manager/moves.ts";
 import type { Ring } from "../ring_manager/ring.ts";
 import type { ActorId, EncodedObject, NodeId, RequestId } from "../objects/ids.ts";
 import type { Traced } from "../runtime/tracing.ts";
 import type { RemovalProtocol } from "./removal_protocol.ts";
 import type { TreeProtocol, TreeStatus } from "./tree_protocol.ts";
+import {
+  bytes,
+  integer,
+  list,
+  nullable,
+  optional,
+  outcome,
+  type ProtocolOf,
+  record,
+  type RecordOf,
+  type Shaped,
+  tagged,
+} from "../runtime/shape.ts";
+import { LIMITS } from "../runtime/limits.ts";
+
+/** The most keys in one message between replica stores. */
+export const PAGE_ENTRIES = 1000;
+
+const partition = integer(0, LIMITS.partitions - 1);
+const key = bytes(LIMITS.storedKeyBytes, 1);
+const object = bytes(LIMITS.messageBytes);
+
+/** The shapes of fields that several messages have. */
+export const FIELD = {
+  partition,
+  partitions: list(partition, LIMITS.partitions),
+  key,
+  keys: list(key, PAGE_ENTRIES),
+  object,
+  /** The hash of a key and its object, as `encodeHash` returns it. */
+  hash: bytes(HASH_BYTES, HASH_BYTES),
+};
 
 /** The partition that a request is for, and the epoch of the ring in which the sender found its owners. */
-export interface Placement {
-  readonly partition: number;
-  readonly epoch: number;
-}
+export const placement = { partition, epoch: integer(1) };
+export type Placement = RecordOf<typeof placement>;
 
 /** A message with objects. `stamp`: the tombstone collection round in which the sender read or created them. */
-export interface Stamped {
-  readonly stamp: number;
-}
+export const stamped = { stamp: integer(0) };
+export type Stamped = RecordOf<typeof stamped>;
 
 /** A key of a partition, and its object. */
-export interface PartitionEntry {
-  readonly key: Uint8Array;
-  readonly object: EncodedObject;
-}
+export const partitionEntry = record({ key, object });
+export type PartitionEntry = Shaped<typeof partitionEntry>;
 
 /** A request from a coordinator to a replica of a key. */
 export interface ReplicaRequest extends Placement, Traced {
@@ -53,24 +80,24 @@ export interface ReplicaWrite extends ReplicaRequest, Stamped {
   readonly object: EncodedObject;
 }
 
-/** A replica's answer to a read. */
-export type ReadAnswer =
-  /** The replica's copy of the partition is complete. `object` is null if the copy does not have the key. */
-  | ({ readonly ok: true; readonly object: EncodedObject | null } & Partial<Stamped>)
-  /** `not-whole`: the copy may lack acknowledged writes, so the answer does not count towards R. */
-  | (
-    & { readonly ok: false; readonly code: "not-whole"; readonly object: EncodedObject | null }
-    & Partial<Stamped>
-  )
-  /**
-   * `unreadable`: the record is damaged, or the disk cannot read it now. `wrong-epoch`: the partition has other owners
-   * in the replica's ring, which has this `epoch`.
-   */
-  | {
-    readonly ok: false;
-    readonly code: "unreadable" | "wrong-epoch" | "overloaded" | "unavailable";
-    readonly epoch?: number;
-  };
+const held = { object: nullable(object), stamp: optional(stamped.stamp) };
+const refused = { epoch: optional(integer(1)) };
+
+/** A replica's answer to a read. `object` is null if the replica does not have the key. */
+const readAnswer = outcome(
+  record(held),
+  tagged("code", {
+    /** The copy of the partition may lack acknowledged writes, so the answer does not count towards R. */
+    "not-whole": held,
+    /** The record is damaged, or the disk cannot read it now. */
+    unreadable: refused,
+    /** The partition has other owners in the replica's ring, which has this `epoch`. */
+    "wrong-epoch": refused,
+    overloaded: refused,
+    unavailable: refused,
+  }),
+);
+export type ReadAnswer = Shaped<typeof readAnswer>;
 
 /**
  * A replica's answer to a write. If `ok` is true, the write is as durable as the setting `storage.sync` demands. If
@@ -80,21 +107,21 @@ export type WriteAnswer =
   | { readonly ok: true }
   | { readonly ok: false; readonly code: WriteRefusal; readonly definite: boolean; readonly epoch?: number };
 
-/**
- * Why a replica refused a write. `future-dot`: the object contains a version with this store's own actor id that the
- * store never created. `hints-full`: the hint store has no room. `collected`: the object may be older than a collected
- * tombstone, so the sender must read the key again before it repeats the write.
- */
-export type WriteRefusal =
-  | "wrong-epoch"
-  | "overloaded"
-  | "unavailable"
-  | "unreadable"
-  | "corrupt"
-  | "future-dot"
-  | "ring-changing"
-  | "hints-full"
-  | "collected";
+/** Why a replica refused a write. The network protocol sends a position in this list, so only append to it. */
+export const WRITE_REFUSALS = [
+  "wrong-epoch",
+  "overloaded",
+  "unavailable",
+  "unreadable",
+  "corrupt",
+  /** The object contains a version with this store's own actor id that the store never created. */
+  "future-dot",
+  "ring-changing",
+  "hints-full",
+  /** The object may be older than a collected tombstone. The sender must read the key again before it retries. */
+  "collected",
+] as const;
+export type WriteRefusal = typeof WRITE_REFUSALS[number];
 
 /** Asks the coordinator's own replica to create a version from a client's write. */
 export interface Mint extends Placement, Traced {
@@ -150,22 +177,6 @@ export type MintAnswer =
     readonly epoch?: number;
   };
 
-/** Which partitions this node has copied from other nodes because the ring changes. */
-export interface MoveProgress extends Omit<MoveReport, "ready"> {
-  /** The partitions that this node has finished copying. These copies are complete and durable. */
-  readonly ready: readonly number[];
-}
-
-/** How many keys and about how many bytes this node holds of each partition in `partitions`. */
-export interface StoreWeights {
-  readonly partitions: readonly number[];
-  readonly keys: readonly number[];
-  readonly bytes: readonly number[];
-}
-
-/** The most keys in one message between replica stores. */
-export const PAGE_ENTRIES = 1000;
-
 /** The partitions whose copies must be repaired with data from other owners. */
 export interface Losses {
   /** The ring that names the other owners of the partitions below. */
@@ -187,8 +198,25 @@ export interface Loss {
   readonly since: number;
 }
 
-/** The messages of the replica store. */
-export type ReplicaStoreProtocol = TreeProtocol & RemovalProtocol & {
+const counts = list(integer(0), LIMITS.partitions);
+
+export const REPLICA_STORE_MESSAGES = {
+  /** Return what this replica holds under a key, for the command `explain`. */
+  inspect: { body: record({ key, partition }), reply: readAnswer },
+  /** Report the partitions that this node has copied completely and durably because the ring changes (`MoveReport`). */
+  progress: {
+    body: record({}),
+    reply: record({ epoch: integer(1), since: integer(1), ready: FIELD.partitions }),
+  },
+  /** Report how many keys and about how many bytes this node holds of each partition. */
+  weigh: { body: record({}), reply: record({ partitions: FIELD.partitions, keys: counts, bytes: counts }) },
+};
+export type MoveProgress = Shaped<typeof REPLICA_STORE_MESSAGES.progress.reply>;
+export type StoreWeights = Shaped<typeof REPLICA_STORE_MESSAGES.weigh.reply>;
+
+type ControlProtocol = TreeProtocol & RemovalProtocol & ProtocolOf<typeof REPLICA_STORE_MESSAGES>;
+
+export type ReplicaStoreProtocol = ControlProtocol & {
   /** Read one key. Answered with `coordinator.replicaRead`. */
   read: [ReplicaRead, void];
   /** Merge an object into the stored object. Answered with `coordinator.stored` when the result is durable. */
@@ -197,11 +225,6 @@ export type ReplicaStoreProtocol = TreeProtocol & RemovalProtocol & {
   mint: [Mint, void];
   /** Use this ring from now on. Sent only by this node. */
   ring: [{ ring: Ring }, void];
-  /** Return what this replica holds under a key, for the command `explain`. Any member may ask. */
-  inspect: [{ key: Uint8Array; partition: number }, ReadAnswer];
-  /** Report which partitions this node has copied because the ring changes. */
-  progress: [Record<never, never>, MoveProgress];
-  weigh: [Record<never, never>, StoreWeights];
   /** Mark all partitions as incomplete, because the data directory may be an old backup. Sent only by this node. */
   loseAll: [Record<never, never>, void];
   /** List the partitions whose copies must be repaired. Sent only by this node. */

@@ -3,40 +3,48 @@
  * reliable its data is. `actors/repair/collector.ts` and `actors/repair/refiller.ts` send them.
  */
 
-import type { Placement } from "./protocol.ts";
+import { FIELD, PAGE_ENTRIES, placement } from "./protocol.ts";
+import { flag, integer, list, nullable, type ProtocolOf, record, type Shaped } from "../runtime/shape.ts";
 
 /** The keys from which tombstones or old metadata can be removed, by partition. */
 export type RemovableKeys = readonly { readonly partition: number; readonly keys: readonly Uint8Array[] }[];
 
-/** A key from which tombstones or old metadata can be removed, and the hash of its object (`encodeHash`). */
-export interface RemovableKey {
-  readonly key: Uint8Array;
-  readonly hash: Uint8Array;
-}
-
-export interface Removal extends Placement {
-  readonly keys: readonly RemovableKey[];
-}
-
-/** One hash for each requested key. A hash is null if nothing can be removed from the object. */
-export interface Hashes {
-  /** Whether this copy of the partition can take part in a round of tombstone collection. */
-  readonly ok: boolean;
-  readonly hashes: readonly (Uint8Array | null)[];
-}
+export const REMOVAL_MESSAGES = {
+  /** Return the hashes of the objects under these keys, once the objects are durable. */
+  hashes: {
+    body: record({ ...placement, keys: FIELD.keys }),
+    reply: record({
+      /** Whether this copy of the partition can take part in a round of tombstone collection. */
+      ok: flag,
+      /** One hash for each key. A hash is null if nothing can be removed from the object. */
+      hashes: list(nullable(FIELD.hash), PAGE_ENTRIES),
+    }),
+  },
+  /** Remove tombstones and old metadata from objects that still have these hashes. Returns how many objects changed. */
+  remove: {
+    body: record({ ...placement, keys: list(record({ key: FIELD.key, hash: FIELD.hash }), PAGE_ENTRIES) }),
+    reply: record({ removed: integer(0, PAGE_ENTRIES) }),
+  },
+  /** Report how reliable the data of the store is. */
+  standing: {
+    body: record({}),
+    reply: record({
+      /** Whether the store may have lost old acknowledged writes, and not only the last ones before a crash. */
+      isSerious: flag,
+      /** The partitions that this store has to fetch from other owners. */
+      incomplete: FIELD.partitions,
+      /** The store refuses objects from before this round of tombstone collection (`collection.ts`). */
+      sealed: integer(0),
+    }),
+  },
+};
+export type Hashes = Shaped<typeof REMOVAL_MESSAGES.hashes.reply>;
+export type Removal = Shaped<typeof REMOVAL_MESSAGES.remove.body>;
+export type RemovableKey = Removal["keys"][number];
+export type Standing = Shaped<typeof REMOVAL_MESSAGES.standing.reply>;
 
 /** The answer if the copy of a partition cannot take part in a round of tombstone collection. */
 export const NO_HASHES: Hashes = { ok: false, hashes: [] };
-
-/** How reliable the data of a store is. */
-export interface Standing {
-  /** Whether the store may have lost old acknowledged writes, and not only the last ones before a crash. */
-  readonly isSerious: boolean;
-  /** The partitions that this store has to fetch from other owners. */
-  readonly incomplete: readonly number[];
-  /** The store refuses objects from before this round of tombstone collection (`collection.ts`). */
-  readonly sealed: number;
-}
 
 export interface StoreLife {
   /** A random id. It changes with every start of the store, and whenever the store loses data. */
@@ -45,15 +53,10 @@ export interface StoreLife {
   readonly isWell: boolean;
 }
 
-export type RemovalProtocol = {
+export type RemovalProtocol = ProtocolOf<typeof REMOVAL_MESSAGES> & {
   life: [Record<never, never>, StoreLife];
   /** List at most `most` keys from which tombstones or old metadata can be removed. Sent only by this node. */
   listRemovable: [{ most: number }, RemovableKeys];
-  /** Return the hashes of the objects under these keys, once the objects are durable. */
-  hashes: [Placement & { keys: readonly Uint8Array[] }, Hashes];
-  /** Remove tombstones and old metadata from objects that still have these hashes. Returns how many objects changed. */
-  remove: [Removal, { removed: number }];
-  standing: [Record<never, never>, Standing];
   /** Rewrite the damaged files of the store. Sent only by this node. */
   mend: [Record<never, never>, void];
   /** If `isRebuilt`, drop a copy that may be outdated and fetch it again; else accept it. Sent only by this node. */

@@ -13,7 +13,7 @@ import { counterIn, replaces } from "../objects/simple.ts";
 import type { RingManagerProtocol } from "../ring_manager/protocol.ts";
 import { equalBytes } from "../runtime/bytes.ts";
 import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
-import type { Handlers } from "../runtime/protocol.ts";
+import type { Handlers } from "../runtime/messages.ts";
 import type { ExpiryStep } from "./expiry.ts";
 import { KeyIndex } from "./key_index.ts";
 import { ObjectStore } from "./object_store.ts";

@@ -8,61 +8,84 @@
  * digests of whole partitions, and merges nothing.
  */
 
-import type { Cut } from "../repair/digest.ts";
-import type { PartitionEntry, Placement, Stamped } from "./protocol.ts";
+import { type Cut, DIGEST_BYTES } from "../repair/digest.ts";
+import { FIELD, PAGE_ENTRIES, partitionEntry, placement, stamped } from "./protocol.ts";
+import {
+  bytes,
+  flag,
+  integer,
+  list,
+  nullable,
+  oneOf,
+  optional,
+  type ProtocolOf,
+  record,
+  type RecordOf,
+  type Shaped,
+} from "../runtime/shape.ts";
 
 /** The most partitions in one request `treeRoots`, and the most boundaries in one request `treeDigests`. */
 export const TREE_ITEMS = 1024;
 
-export interface Stretch extends Placement {
-  /** The range begins after this key. If null, it begins with the first key of the partition. */
-  readonly after: Cut;
-  /** The range ends with this key. If null, it ends with the last key of the partition. */
-  readonly upTo: Cut;
-}
+const cut = nullable(FIELD.key);
+const entries = list(partitionEntry, PAGE_ENTRIES);
+
+/** The keys after `after`, up to and including `upTo`. Null is the beginning or the end of the partition. */
+const stretch = { ...placement, after: cut, upTo: cut };
+export type Stretch = RecordOf<typeof stretch>;
 
 /** One digest (`encodeDigest`) for each requested partition or range; null if this store cannot provide it. */
-export interface Digests {
-  readonly ok: boolean;
-  readonly digests: readonly (Uint8Array | null)[];
-}
+const digests = record({ ok: flag, digests: list(nullable(bytes(DIGEST_BYTES, DIGEST_BYTES)), TREE_ITEMS) });
+export type Digests = Shaped<typeof digests>;
 
 /** The digests of the pieces of a range. `cuts`: the boundaries of the pieces, including both ends of the range. */
 export interface CutDigests extends Digests {
   readonly cuts: readonly Cut[];
 }
 
-/** A request for one page of the keys in a range. */
-export interface KeyRequest extends Stretch {
-  /** The most keys in the page. */
-  readonly most?: number;
-  /** Whether the page should contain the objects, too. Members of older releases ignore this field. */
-  readonly withObjects?: boolean;
-}
-
-/** One page of the keys in a range, in order. */
-export interface KeyPage extends Partial<Stamped> {
-  readonly ok: boolean;
-  /** The keys, each with the hash of its object (`encodeHash`), and with the object if it was requested. */
-  readonly keys:
-    readonly ({ readonly key: Uint8Array; readonly hash: Uint8Array } & Partial<PartitionEntry>)[];
-  /** The next page begins after this key; null if the range has no more keys. */
-  readonly next: Uint8Array | null;
-  readonly isDamaged: boolean;
-}
-
-/** The objects under the requested keys. If the answer would be too large, it covers only the first `done` keys. */
-export interface Objects extends Stamped {
-  readonly ok: boolean;
-  readonly entries: readonly PartitionEntry[];
-  readonly done: number;
-}
-
-/**
- * The answer to objects that were sent to be merged. `taken`: all objects were merged. `busy`: no object was merged,
- * because earlier objects are not durable yet; send the objects again. `refused`: at least one object was not merged.
- */
-export type MergeAnswer = "taken" | "busy" | "refused";
+export const TREE_MESSAGES = {
+  /** Return the digests of whole partitions. */
+  treeRoots: {
+    body: record({ epoch: integer(1), partitions: list(FIELD.partition, TREE_ITEMS) }),
+    reply: digests,
+  },
+  /** Return the digest of each range between two neighbouring boundaries (`cuts`). */
+  treeDigests: { body: record({ ...placement, cuts: list(cut, TREE_ITEMS) }), reply: digests },
+  /** Return at most `most` keys of a range, in order, with the hashes of their objects. */
+  treeKeys: {
+    body: record({
+      ...stretch,
+      most: optional(integer(1)),
+      /** Whether the answer should contain the objects and their stamp, too. Older releases ignore this field. */
+      withObjects: optional(flag),
+    }),
+    reply: record({
+      ok: flag,
+      keys: list(record({ key: FIELD.key, hash: FIELD.hash, object: optional(FIELD.object) }), PAGE_ENTRIES),
+      /** The next page begins after this key; null if the range has no more keys. */
+      next: cut,
+      isDamaged: flag,
+      stamp: optional(stamped.stamp),
+    }),
+  },
+  /** Return the objects under these keys. If the answer would be too large, it covers only the first `done` keys. */
+  treeObjects: {
+    body: record({ ...placement, keys: FIELD.keys }),
+    reply: record({ ok: flag, entries, done: integer(0, PAGE_ENTRIES), ...stamped }),
+  },
+  /**
+   * Merge these objects. `taken`: all were merged. `busy`: none was merged, because earlier objects are not durable
+   * yet; send the objects again. `refused`: at least one object was not merged.
+   */
+  treeMerge: {
+    body: record({ ...placement, entries, ...stamped }),
+    reply: oneOf("taken", "busy", "refused"),
+  },
+};
+export type KeyRequest = Shaped<typeof TREE_MESSAGES.treeKeys.body>;
+export type KeyPage = Shaped<typeof TREE_MESSAGES.treeKeys.reply>;
+export type Objects = Shaped<typeof TREE_MESSAGES.treeObjects.reply>;
+export type MergeAnswer = Shaped<typeof TREE_MESSAGES.treeMerge.reply>;
 
 /** The answers of a store that refuses a request. */
 export const NO_DIGESTS: Digests = { ok: false, digests: [] };
@@ -70,17 +93,9 @@ export const NO_PIECES: CutDigests = { ok: false, digests: [], cuts: [] };
 export const NO_KEYS: KeyPage = { ok: false, keys: [], next: null, isDamaged: false };
 export const NO_OBJECTS: Objects = { ok: false, entries: [], done: 0, stamp: 0 };
 
-export type TreeProtocol = {
-  /** Return the digests of whole partitions. */
-  treeRoots: [{ epoch: number; partitions: readonly number[] }, Digests];
-  /** Divide a range into at most `most` pieces, and return their digests. Sent only by this node. */
+export type TreeProtocol = ProtocolOf<typeof TREE_MESSAGES> & {
+  /** Divide a range into at most `most` pieces, and return their digests. */
   treePieces: [Stretch & { most: number }, CutDigests];
-  /** Return the digest of each range between two neighbouring boundaries (`cuts`). */
-  treeDigests: [Placement & { cuts: readonly Cut[] }, Digests];
-  /** Return one page of the keys in a range, with the hashes of their objects. */
-  treeKeys: [KeyRequest, KeyPage];
-  treeObjects: [Placement & { keys: readonly Uint8Array[] }, Objects];
-  treeMerge: [Placement & Stamped & { entries: readonly PartitionEntry[] }, MergeAnswer];
   /** Read some of the keys that the hash trees do not contain yet. Sent by the store's own timer. */
   survey: [Record<never, never>, void];
 };

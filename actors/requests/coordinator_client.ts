@@ -16,7 +16,7 @@ import type { ActorContext } from "../runtime/actor.ts";
 import { putU16, putU32, toHex } from "../runtime/bytes.ts";
 import { crc32c } from "../runtime/crc32c.ts";
 import { LIMITS } from "../runtime/limits.ts";
-import type { Ref } from "../runtime/protocol.ts";
+import type { Ref } from "../runtime/messages.ts";
 import type { Done } from "./joined_requests.ts";
 import { Tickets } from "./tickets.ts";
 

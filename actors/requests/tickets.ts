@@ -6,7 +6,7 @@
 import type { FailureCode, GetOutcome, PutOutcome } from "../coordinator/protocol.ts";
 import type { Random } from "../runtime/environment.ts";
 import { NumberMap } from "../runtime/number_map.ts";
-import type { TellResult } from "../runtime/protocol.ts";
+import type { TellResult } from "../runtime/messages.ts";
 
 /** A request that was passed to the coordinator. */
 export interface Ticket {

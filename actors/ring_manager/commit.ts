@@ -42,13 +42,22 @@ import { toHex } from "../runtime/bytes.ts";
 import type { Random } from "../runtime/environment.ts";
 import type { Ring } from "./ring.ts";
 import { decodeRing, encodeRing, sameRing } from "./ring_codec.ts";
+import {
+  bytes,
+  flag,
+  hexId,
+  integer,
+  nullable,
+  record,
+  type Shaped,
+  tagged,
+  text,
+} from "../runtime/shape.ts";
+import { LIMITS } from "../runtime/limits.ts";
 
-/** Identifies one attempt to get a ring chosen. Ballots are ordered by `round`, and then by `proposal`. */
-export interface Ballot {
-  readonly round: number;
-  /** 16 random bytes, as hex. */
-  readonly proposal: string;
-}
+/** Identifies one attempt to get a ring chosen. Ballots are ordered by `round`, and then by the random `proposal`. */
+export const ballotShape = record({ round: integer(1), proposal: hexId(16) });
+export type Ballot = Shaped<typeof ballotShape>;
 
 /** A member's state in the vote on the ring that follows its current ring. */
 export interface Acceptor {
@@ -61,40 +70,42 @@ export interface Acceptor {
   readonly fenced: Ballot | null;
 }
 
-/** Phase 1 of the vote: asks a member to ignore lower ballots. `ring_codec.ts` encodes the rings in all messages. */
-export interface PrepareRequest {
-  readonly ballot: Ballot;
+/** A ring, as `ring_codec.ts` encodes it. */
+export const ringShape = bytes(LIMITS.frameBytes);
+
+/** Phase 1 of the vote: asks a member to ignore lower ballots. */
+export const prepareRequest = record({
+  ballot: ballotShape,
   /** The proposer's current ring. A member with an older ring adopts it first. */
-  readonly ring: Uint8Array;
+  ring: ringShape,
   /** Whether a member that holds no data must refuse client writes until the vote is over. */
-  readonly fence: boolean;
-}
+  fence: flag,
+});
+export type PrepareRequest = Shaped<typeof prepareRequest>;
 
 /** Phase 2 of the vote: asks a member to accept a ring. */
-export interface AcceptRequest {
-  readonly ballot: Ballot;
-  readonly ring: Uint8Array;
-}
+export const acceptRequest = record({ ballot: ballotShape, ring: ringShape });
+export type AcceptRequest = Shaped<typeof acceptRequest>;
 
-/**
- * Why a node does not vote in a ballot. `outbid`: it has promised a higher ballot. `newer-ring`: the vote is over, and
- * `ring` is the chosen ring or a later one. `refused`: it cannot take part, for example because it is not a member.
- */
-export type NoVote =
-  | { readonly kind: "outbid"; readonly promised: Ballot }
-  | { readonly kind: "newer-ring"; readonly ring: Uint8Array }
-  | { readonly kind: "refused"; readonly message: string };
+/** Why a node does not vote in a ballot. */
+const refusals = {
+  /** The node has promised a higher ballot. */
+  outbid: { promised: ballotShape },
+  /** The vote is over, and `ring` is the chosen ring or a later one. */
+  "newer-ring": { ring: ringShape },
+  /** The node cannot take part, for example because it is not a member. */
+  refused: { message: text(1024) },
+};
+export type NoVote = Exclude<AcceptReply, { kind: "accepted" }>;
 
-export type PrepareReply =
-  | {
-    readonly kind: "promise";
-    readonly ballot: Ballot;
-    readonly accepted: { readonly ballot: Ballot; readonly ring: Uint8Array } | null;
-    readonly holdsData: boolean;
-  }
-  | NoVote;
+export const prepareReply = tagged("kind", {
+  promise: { ballot: ballotShape, accepted: nullable(acceptRequest), holdsData: flag },
+  ...refusals,
+});
+export type PrepareReply = Shaped<typeof prepareReply>;
 
-export type AcceptReply = { readonly kind: "accepted"; readonly ballot: Ballot } | NoVote;
+export const acceptReply = tagged("kind", { accepted: { ballot: ballotShape }, ...refusals });
+export type AcceptReply = Shaped<typeof acceptReply>;
 
 /** Returns a negative number if `a` is lower than `b`. Null is lower than any ballot. */
 export function compareBallots(a: Ballot | null, b: Ballot | null): number {

@@ -1,42 +1,18 @@
-/** How a node's journal stores the node's vote on the next ring, and which fields the messages of a vote have. */
+/** How a node's journal stores the node's vote on the next ring. */
 
-import { LIMITS } from "../runtime/limits.ts";
 import { decodeMsgpack, encodeMsgpack, MsgpackError } from "../runtime/msgpack.ts";
-import {
-  bytes,
-  flag,
-  hexId,
-  integer,
-  nullable,
-  record,
-  type Shape,
-  shape,
-  ShapeError,
-  tagged,
-  text,
-} from "../runtime/shape.ts";
-import type { Acceptor, AcceptReply, AcceptRequest, Ballot, PrepareReply, PrepareRequest } from "./commit.ts";
+import { nullable, record, shape, ShapeError } from "../runtime/shape.ts";
+import { type Acceptor, acceptRequest, ballotShape, ringShape } from "./commit.ts";
 import type { Ring } from "./ring.ts";
 import { decodeRing, encodeRing } from "./ring_codec.ts";
 
-const ballot: Shape<Ballot> = record({ round: integer(1), proposal: hexId(16) });
-const ringBytes = bytes(LIMITS.frameBytes);
-const accepted = nullable(record({ ballot, ring: ringBytes }));
-const noVote = {
-  outbid: { promised: ballot },
-  "newer-ring": { ring: ringBytes },
-  refused: { message: text(1024) },
-};
-
-export const prepareRequest: Shape<PrepareRequest> = record({ ballot, ring: ringBytes, fence: flag });
-export const prepareReply: Shape<PrepareReply> = tagged("kind", {
-  promise: { ballot, accepted, holdsData: flag },
-  ...noVote,
+const ballot = nullable(ballotShape);
+const stored = record({
+  ring: ringShape,
+  promised: ballot,
+  accepted: nullable(acceptRequest),
+  fenced: ballot,
 });
-export const acceptRequest: Shape<AcceptRequest> = record({ ballot, ring: ringBytes });
-export const acceptReply: Shape<AcceptReply> = tagged("kind", { accepted: { ballot }, ...noVote });
-
-const stored = record({ ring: ringBytes, promised: nullable(ballot), accepted, fenced: nullable(ballot) });
 
 /** Encodes a member's vote for the journal, which adds a checksum. */
 export function encodeAcceptor({ ring, promised, accepted, fenced }: Acceptor): Uint8Array {

@@ -1,7 +1,7 @@
 import type { NodeId } from "../objects/ids.ts";
-import type { AcceptReply, AcceptRequest, PrepareReply, PrepareRequest } from "./commit.ts";
+import { acceptReply, acceptRequest, prepareReply, prepareRequest, ringShape } from "./commit.ts";
 import type { Ring } from "./ring.ts";
-import type { RingDigest } from "./ring_codec.ts";
+import { flag, integer, type ProtocolOf, record } from "../runtime/shape.ts";
 
 /** A refused request. Programs may depend on its `code`, for example `has-data`, `already-joined` or `removed`. */
 export type Refusal = { readonly ok: false; readonly code: string; readonly message: string };
@@ -12,19 +12,23 @@ export interface CurrentRing {
   readonly isFenced: boolean;
 }
 
-/** The messages of the ring manager. The rings in them are encoded by `ring_codec.ts`. */
-export type RingManagerProtocol = {
+const digest = { epoch: integer(1), checksum: integer(0, 0xffff_ffff) };
+
+export const RING_MANAGER_MESSAGES = {
+  /** Adopt a ring, if it is a valid, newer ring of the same cluster. */
+  learn: { body: record({ ring: ringShape }) },
+  prepare: { body: prepareRequest, reply: prepareReply },
+  accept: { body: acceptRequest, reply: acceptReply },
+  /** Return the epoch and the checksum of this member's ring, and whether the member may vote on the next ring. */
+  voter: { body: record({}), reply: record({ ...digest, votes: flag }) },
+  /** Let this member vote again, if its ring has this epoch and checksum: see `actors/operator/restore_votes.ts`. */
+  restoreVote: { body: record(digest), reply: record({ ok: flag }) },
+};
+
+export type RingManagerProtocol = ProtocolOf<typeof RING_MANAGER_MESSAGES> & {
   current: [Record<never, never>, CurrentRing];
   /** Send this node's ring to a member that seems to have an older one. Sent only by this node. */
   teach: [{ node: NodeId }, void];
-  /** Adopt a ring, if it is a valid, newer ring of the same cluster. */
-  learn: [{ ring: Uint8Array }, void];
-  prepare: [PrepareRequest, PrepareReply];
-  accept: [AcceptRequest, AcceptReply];
-  /** Return the epoch and the checksum of this member's ring, and whether the member may vote on the next ring. */
-  voter: [Record<never, never>, RingDigest & { readonly votes: boolean }];
-  /** Let this member vote again, if its ring has this epoch and checksum: see `actors/operator/restore_votes.ts`. */
-  restoreVote: [RingDigest, { readonly ok: boolean }];
   /** Replace this node's ring by the ring of the cluster that it joins. Sent only by this node. */
   install: [{ ring: Uint8Array }, { readonly ok: true } | Refusal];
   /** Make the replica store block or accept client writes, as the vote requires. Sent only by this node. */

@@ -6,7 +6,7 @@
 import { EngineError } from "../../storage/engine.ts";
 import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
 import { periodic } from "../runtime/periodic.ts";
-import type { Handlers } from "../runtime/protocol.ts";
+import type { Handlers } from "../runtime/messages.ts";
 import type { ReplicaStoreProtocol } from "../replica_store/protocol.ts";
 import type { NodeId } from "../objects/ids.ts";
 import {

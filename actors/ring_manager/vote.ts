@@ -2,7 +2,7 @@
 
 import type { NodeId } from "../objects/ids.ts";
 import type { ActorContext } from "../runtime/mod.ts";
-import type { AskKind, Body, Protocol, Ref, Reply } from "../runtime/protocol.ts";
+import type { AskKind, Body, Protocol, Ref, Reply } from "../runtime/messages.ts";
 import { type Ballot, ballotAbove } from "./commit.ts";
 import { Proposal, type ProposalInput, type ProposalOutcome, type Step } from "./proposal.ts";
 import type { RingManagerProtocol } from "./protocol.ts";

@@ -1,5 +1,5 @@
 import type { ActorSpec } from "../runtime/mod.ts";
-import type { Envelope } from "../runtime/protocol.ts";
+import type { Envelope } from "../runtime/messages.ts";
 import { assertEquals } from "../runtime/testing/assert.ts";
 import { oneForOne, stage } from "../runtime/testing/stage.ts";
 import { acceptorOf, type AcceptRequest, onAccept, onPrepare, type PrepareRequest } from "./commit.ts";

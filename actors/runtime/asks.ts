@@ -9,7 +9,7 @@
 
 import type { Clock, Random, Timer } from "./environment.ts";
 import { LIMITS } from "./limits.ts";
-import { type Address, AskError, type AskErrorCode, type AskOptions, type Envelope } from "./protocol.ts";
+import { type Address, AskError, type AskErrorCode, type AskOptions, type Envelope } from "./messages.ts";
 
 /** A sender that waits for the reply to its message. The sender may be on this node or on another node. */
 export interface Asker {

@@ -9,7 +9,7 @@ import type { Environment, Log } from "./environment.ts";
 import { type Handler, Instance } from "./instance.ts";
 import { LIMITS } from "./limits.ts";
 import { type DeadLetters, Mailbox } from "./mailbox.ts";
-import { type Address, AskError, type Envelope, type TellResult } from "./protocol.ts";
+import { type Address, AskError, type Envelope, type TellResult } from "./messages.ts";
 import type { Runnable, Scheduler } from "./scheduler.ts";
 import type { Tracer } from "./tracing.ts";
 import { type Child, errorMessage } from "./supervisor.ts";

@@ -7,7 +7,7 @@
  */
 
 import type { Log } from "./environment.ts";
-import type { Address } from "./protocol.ts";
+import type { Address } from "./messages.ts";
 
 const SMALLEST = 16;
 

@@ -41,7 +41,7 @@
 export type { ActorContext, ActorSpec, AnyActorSpec } from "./actor.ts";
 export type { ActorStats } from "./cell.ts";
 export * from "./environment.ts";
-export * from "./protocol.ts";
+export * from "./messages.ts";
 export { realEnvironment } from "./real/mod.ts";
 export type { LogFormat, LogLevel, RealOptions } from "./real/mod.ts";
 export type { Backoff, Intensity, RestartPolicy, Strategy } from "./restart_policy.ts";

@@ -2,7 +2,7 @@
 
 import type { ActorContext } from "./actor.ts";
 import type { Clock } from "./environment.ts";
-import type { Body, Kind, Protocol } from "./protocol.ts";
+import type { Body, Kind, Protocol } from "./messages.ts";
 
 /** Resolves after a delay. */
 export function sleep(clock: Clock, delayMs: number): Promise<void> {

@@ -1,6 +1,6 @@
 import type { ActorSpec } from "./mod.ts";
 import { periodic } from "./periodic.ts";
-import { AskError } from "./protocol.ts";
+import { AskError } from "./messages.ts";
 import { assertEquals } from "./testing/assert.ts";
 import { oneForOne, stage } from "./testing/stage.ts";
 

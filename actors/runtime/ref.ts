@@ -15,7 +15,7 @@ import {
   type Ref,
   type Reply,
   type TellResult,
-} from "./protocol.ts";
+} from "./messages.ts";
 
 /** Sends messages to one actor. The sender is another actor, or code that is not an actor. */
 export class ActorRef<P extends Protocol> implements Ref<P> {

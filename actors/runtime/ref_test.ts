@@ -1,5 +1,5 @@
 import { RemoteAsker } from "./asks.ts";
-import type { Envelope } from "./protocol.ts";
+import type { Envelope } from "./messages.ts";
 import { ActorSystem } from "./system.ts";
 import { assert, assertEquals, assertThrows } from "./testing/assert.ts";
 import { fake } from "./testing/fake.ts";

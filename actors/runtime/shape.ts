@@ -60,6 +60,19 @@ export type RecordOf<F extends Fields> =
 /** The type of an optional field if it is there. */
 export type OptionalOf<F> = F extends OptionalField<infer T> ? T : never;
 
+/** The messages that an actor accepts from other nodes. A message without a `reply` can only be sent with `tell`. */
+export type Messages = {
+  readonly [kind: string]: { readonly body: Shape<unknown>; readonly reply?: Shape<unknown> };
+};
+
+/** The protocol of these messages. So one declaration gives a message its type, its validation and its encoding. */
+export type ProtocolOf<M extends Messages> = {
+  [K in keyof M]: [
+    M[K]["body"] extends Shape<infer T> ? T : never,
+    M[K] extends { readonly reply: Shape<infer T> } ? T : void,
+  ];
+};
+
 /**
  * Check a value, and return it with its type.
  *
@@ -208,6 +221,21 @@ export function tagged<const K extends string, const C extends { readonly [tag: 
     return { [tag]: name, ...shapes.get(name)!(value, path) } as unknown as Union;
   };
 }
+
+/** A record whose field `ok` decides about its other fields: those of `success`, or those of `failure`. */
+export function outcome<S, F>(
+  success: Shape<S>,
+  failure: Shape<F>,
+): Shape<Flat<{ readonly ok: true } & S> | Flat<{ readonly ok: false } & F>> {
+  const head = record({ ok: flag });
+  return (value, path) => {
+    const { ok } = head(value, path);
+    return { ok, ...(ok ? success : failure)(value, path) } as never;
+  };
+}
+
+/** An intersection of records as one record. */
+type Flat<T> = T extends unknown ? { [K in keyof T]: T[K] } : never;
 
 function isPlain(value: unknown): value is Record<string, unknown> {
   return typeof value === "object" && value !== null && !Array.isArray(value) && !ArrayBuffer.isView(value);

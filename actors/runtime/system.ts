@@ -12,7 +12,7 @@ import { Asks, RemoteAsker } from "./asks.ts";
 import type { AnyActorSpec } from "./actor.ts";
 import { type ActorStats, Cell, type Host } from "./cell.ts";
 import type { Environment } from "./environment.ts";
-import type { Address, Envelope, Protocol, Ref, TellResult, Transport } from "./protocol.ts";
+import type { Address, Envelope, Protocol, Ref, TellResult, Transport } from "./messages.ts";
 import { DeadLetters } from "./mailbox.ts";
 import { ActorRef } from "./ref.ts";
 import { Scheduler } from "./scheduler.ts";

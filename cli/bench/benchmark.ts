@@ -1,7 +1,7 @@
 /** Runs workloads on a cluster: writes keys, sends requests for them, and removes the keys. */
 
 import type { Environment } from "../../actors/runtime/environment.ts";
-import { formatAddress } from "../../net/wire/address.ts";
+import { formatAddress } from "../../actors/runtime/address.ts";
 import { type Context, EXIT } from "../command.ts";
 import { inOrder } from "../in_order.ts";
 import { connectTo, isRequestFailure } from "../node_client.ts";

@@ -1,7 +1,7 @@
 /** `denamo health`, and the description of a node's problems that other commands show, too. */
 
 import type { Problem, Severity, Verdict } from "../../actors/operator/verdict.ts";
-import { formatAddress } from "../../net/wire/address.ts";
+import { formatAddress } from "../../actors/runtime/address.ts";
 import { answer, command, EXIT, JSON_FLAG, WHERE } from "../command.ts";
 import { defaulted, toggled } from "../flags.ts";
 import * as kind from "../kinds.ts";

@@ -1,7 +1,7 @@
 import { JAEGER } from "../../net/http/trace_export.ts";
 import type { NodeOptions } from "../../net/node.ts";
-import { hostProblem } from "../../net/node_options.ts";
-import { formatAddress } from "../../net/wire/address.ts";
+import { hostProblem } from "../../actors/node/options.ts";
+import { formatAddress } from "../../actors/runtime/address.ts";
 import { command, CommandError, type Context, EXIT, given, reasonOf } from "../command.ts";
 import * as settings from "../config.ts";
 import { optional, toggled } from "../flags.ts";

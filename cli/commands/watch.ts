@@ -1,4 +1,4 @@
-import { formatAddress } from "../../net/wire/address.ts";
+import { formatAddress } from "../../actors/runtime/address.ts";
 import { command, WHERE } from "../command.ts";
 import { connectTo } from "../node_client.ts";
 import { Lines, Window } from "../watch/displays.ts";

@@ -1,7 +1,7 @@
 import type { GetSuccess, PutSuccess } from "../../actors/coordinator/protocol.ts";
 import type { Listed, ListedKey, Place } from "../../actors/listing/protocol.ts";
 import type { OperatorProtocol } from "../../actors/operator/protocol.ts";
-import type { AskKind, Body, Reply } from "../../actors/runtime/protocol.ts";
+import type { AskKind, Body, Reply } from "../../actors/runtime/messages.ts";
 import { RealClock } from "../../actors/runtime/real/clock.ts";
 import { RealNetwork } from "../../actors/runtime/real/network.ts";
 import { RealRandom } from "../../actors/runtime/real/random.ts";

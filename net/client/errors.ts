@@ -1,5 +1,5 @@
 import type { Failure, FailureCode } from "../../actors/coordinator/protocol.ts";
-import type { AskErrorCode } from "../../actors/runtime/protocol.ts";
+import type { AskErrorCode } from "../../actors/runtime/messages.ts";
 
 /** Why a call failed. Some codes come from nodes, the others from the client itself. */
 export type ClientErrorCode =

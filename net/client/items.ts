@@ -33,7 +33,7 @@ export class Item extends GetResult {
  *
  * @example
  * ```ts
- * import { Cluster } from "../api/testing.ts"; // @denamo/denamo/testing
+ * import { Cluster } from "../api/testing_mod.ts"; // @denamo/denamo/testing
  * import { assertEquals } from "@std/assert";
  *
  * await using cluster = await Cluster.inProcess({ nodes: 1 });

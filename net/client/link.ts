@@ -2,7 +2,8 @@ import { NetworkError } from "../../actors/runtime/environment.ts";
 import type { Channel } from "../wire/channel.ts";
 import type { ClientCore } from "./client_core.ts";
 import { greet } from "../wire/greet.ts";
-import { ABOUT, type About, type Facts, PING } from "../wire/messages/handshake.ts";
+import { ABOUT, PING } from "../wire/messages/handshake.ts";
+import type { About, Facts } from "../../actors/node/facts.ts";
 import { readMessage } from "../wire/messages/message.ts";
 import type { Window } from "../wire/window.ts";
 

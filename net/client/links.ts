@@ -8,14 +8,15 @@
 
 import { NetworkError } from "../../actors/runtime/environment.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
-import { parseAddress } from "../wire/address.ts";
+import { parseAddress } from "../../actors/runtime/address.ts";
 import { Channel, reasonOf } from "../wire/channel.ts";
 import type { Calls } from "./calls.ts";
 import type { ClientSettings } from "./client_core.ts";
 import { type ClientFailure, definitely } from "./errors.ts";
 import { BEAT_MS, FITNESS, Link } from "./link.ts";
 import type { Frame } from "../wire/frame.ts";
-import { ABOUT, type Place } from "../wire/messages/handshake.ts";
+import { ABOUT } from "../wire/messages/handshake.ts";
+import type { Place } from "../../actors/node/facts.ts";
 import { readMessage } from "../wire/messages/message.ts";
 
 /** The most nodes to which a client is connected at the same time. */

@@ -1,5 +1,5 @@
 import type { OperatorProtocol } from "../../actors/operator/protocol.ts";
-import type { AskKind } from "../../actors/runtime/protocol.ts";
+import type { AskKind } from "../../actors/runtime/messages.ts";
 import type { Channel } from "../wire/channel.ts";
 import type { Frame } from "../wire/frame.ts";
 import { ADMIN_REQUESTS } from "../wire/messages/admin.ts";

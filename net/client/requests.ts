@@ -6,7 +6,7 @@ import type { OperatorProtocol } from "../../actors/operator/protocol.ts";
 import { toHex } from "../../actors/runtime/bytes.ts";
 import { crc32c } from "../../actors/runtime/crc32c.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
-import type { AskKind } from "../../actors/runtime/protocol.ts";
+import type { AskKind } from "../../actors/runtime/messages.ts";
 import { parseTraceparent } from "../../actors/runtime/tracing.ts";
 import type { Calls } from "./calls.ts";
 import { adminCall, type Answered, type Call } from "./pending.ts";

@@ -19,7 +19,7 @@ import { LEFT, Node, type NodeOptions, REMOVED } from "../node.ts";
 import type { NodeStatus } from "../../actors/operator/protocol.ts";
 import { Machine, SIMULATED_PATH } from "./machine.ts";
 import { Nemesis, type Trouble } from "./nemesis.ts";
-import { settingsOf } from "../node_options.ts";
+import { settingsOf } from "../../actors/node/options.ts";
 import { storeDirectory } from "../../storage/engines.ts";
 import { Recovery } from "./recovery.ts";
 

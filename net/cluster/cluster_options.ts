@@ -3,7 +3,7 @@ import { type Fault, FAULT_KINDS, type FaultKind, faultShape } from "../../actor
 import type { SeenMessage } from "../../actors/simulated/links.ts";
 import type { LogLine } from "../../actors/simulated/simulation.ts";
 import type { ConnectOptions } from "../client/client_options.ts";
-import type { NodeCores, NodeOptions } from "../node.ts";
+import type { NodeOptions } from "../node.ts";
 
 /** Options of `Cluster.inProcess`. */
 export interface ClusterOptions {
@@ -20,8 +20,8 @@ export interface ClusterOptions {
   readonly machines?: number;
   /** Options of every node. The cluster chooses ports and paths itself. */
   readonly node?: Omit<NodeOptions, "host" | "port" | "advertise" | "seeds">;
-  /** Replaces functions that make the nodes' decisions, to simulate bugs. May differ for each node `index`. */
-  readonly cores?: NodeCores | ((index: number) => NodeCores);
+  /** Only for denamo's own tests: replaces decisions of the nodes (`NodeCores`), to simulate bugs. */
+  readonly cores?: object | ((index: number) => object);
   /** Options of every client. */
   readonly client?: Omit<ConnectOptions, "environment">;
   /** Called with every line that a simulated node logs. */

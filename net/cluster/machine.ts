@@ -4,7 +4,7 @@ import type { Fault } from "../../actors/simulated/faults.ts";
 import { hostOf } from "../../actors/simulated/network.ts";
 import type { SimulatedRandom } from "../../actors/simulated/random.ts";
 import type { Node } from "../node.ts";
-import { formatAddress } from "../wire/address.ts";
+import { formatAddress } from "../../actors/runtime/address.ts";
 import type { Cluster } from "./cluster.ts";
 
 /** The data directory of a simulated node, on the disk of its machine. */

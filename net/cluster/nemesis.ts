@@ -12,7 +12,7 @@ import type { OperatorProtocol } from "../../actors/operator/protocol.ts";
 import type { Refusal } from "../../actors/ring_manager/protocol.ts";
 import type { Clock } from "../../actors/runtime/environment.ts";
 import { sleep } from "../../actors/runtime/periodic.ts";
-import type { Body } from "../../actors/runtime/protocol.ts";
+import type { Body } from "../../actors/runtime/messages.ts";
 import {
   amountOf,
   clockFaults,

@@ -4,7 +4,7 @@ import { History } from "../../actors/operator/history.ts";
 import type { OperatorProtocol } from "../../actors/operator/protocol.ts";
 import type { ActorContext } from "../../actors/runtime/actor.ts";
 import { sleep } from "../../actors/runtime/periodic.ts";
-import { AskError, type Protocol, type Ref } from "../../actors/runtime/protocol.ts";
+import { AskError, type Protocol, type Ref } from "../../actors/runtime/messages.ts";
 import type { HttpAnswer, SendText } from "./message.ts";
 import { type Route, route } from "./route.ts";
 

@@ -1,5 +1,5 @@
 import type { OperatorProtocol } from "../../actors/operator/protocol.ts";
-import { AskError, type Ref } from "../../actors/runtime/protocol.ts";
+import { AskError, type Ref } from "../../actors/runtime/messages.ts";
 import { assertEquals, fail } from "../../actors/runtime/testing/assert.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import { stateRoute, UNSEEN_MS, Watcher } from "./events.ts";

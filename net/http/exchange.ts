@@ -2,7 +2,7 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import type { TLSSocket } from "node:tls";
 import { ByteWriter } from "../../actors/runtime/byte_writer.ts";
 import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
-import { isLoopback } from "../wire/address.ts";
+import { isLoopback } from "../../actors/runtime/address.ts";
 import { type HttpAnswer, type HttpRequest, NO_MEMORY, refusal } from "./message.ts";
 
 /**

@@ -1,22 +1,6 @@
 import { createPrivateKey, X509Certificate } from "node:crypto";
-import { formatAddress, isLoopback, parseAddress } from "../wire/address.ts";
-
-/** The options of the HTTP port: its address, its certificate, and who may read the metrics. */
-export interface HttpOptions {
-  /** The port to listen on. */
-  readonly port: number;
-  /** The address to listen on. Default `127.0.0.1`. */
-  readonly host?: string;
-  /** The certificate of the port, as the text of a PEM file. With a certificate and a key, the port speaks HTTPS. */
-  readonly certificate?: string;
-  /** The private key of the certificate, as the text of a PEM file. */
-  readonly key?: string;
-  /**
-   * The certificate of an authority, as the text of a PEM file. Only clients with a certificate from this authority can
-   * then read `/metrics`, and the port needs a certificate itself. Default: everyone can read the metrics.
-   */
-  readonly authority?: string;
-}
+import { formatAddress, isLoopback, parseAddress } from "../../actors/runtime/address.ts";
+import type { HttpOptions } from "../../actors/node/options.ts";
 
 /** Returns the address of the HTTP port if other machines can use it without encryption; otherwise null. */
 export function openHttpOf(http: HttpOptions | undefined): string | null {

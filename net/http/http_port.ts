@@ -17,7 +17,8 @@ import { guard } from "../../actors/runtime/real/guard.ts";
 import { RealNetwork } from "../../actors/runtime/real/network.ts";
 import { definitely } from "../client/errors.ts";
 import { clientOf, doubtIn, type HttpClient, requestOf, writeAnswer } from "./exchange.ts";
-import { type HttpOptions, secureOptions, validate } from "./http_options.ts";
+import { secureOptions, validate } from "./http_options.ts";
+import type { HttpOptions } from "../../actors/node/options.ts";
 import { failed, type HttpAnswer, HttpError, type HttpRequest, NO_MEMORY } from "./message.ts";
 import { ALIVE, ALIVE_PATH } from "./monitoring_routes.ts";
 

@@ -5,7 +5,7 @@
 
 import type { MemberState, Planned, PreviewRequest } from "../../actors/operator/protocol.ts";
 import { decodeUtf8 } from "../../actors/runtime/bytes.ts";
-import { parseAddress } from "../wire/address.ts";
+import { parseAddress } from "../../actors/runtime/address.ts";
 import { json } from "./message.ts";
 import { MEMBER, type Operators } from "./node_routes.ts";
 import { flag, type Parameters, required, whole } from "./parameters.ts";

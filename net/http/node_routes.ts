@@ -5,7 +5,7 @@ import type { MemberState, OperatorProtocol } from "../../actors/operator/protoc
 import type { Refusal } from "../../actors/ring_manager/protocol.ts";
 import type { ActorContext } from "../../actors/runtime/actor.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
-import type { AskKind, Body, Protocol, Reply } from "../../actors/runtime/protocol.ts";
+import type { AskKind, Body, Protocol, Reply } from "../../actors/runtime/messages.ts";
 import { askAt, askOperator } from "../operator_requests.ts";
 import { ADMIN_REQUESTS } from "../wire/messages/admin.ts";
 import { failed, HttpError, type HttpRequest, json, refusal } from "./message.ts";

@@ -2,7 +2,7 @@
 
 import type { OperatorProtocol } from "../../actors/operator/protocol.ts";
 import type { ActorContext } from "../../actors/runtime/actor.ts";
-import type { Protocol } from "../../actors/runtime/protocol.ts";
+import type { Protocol } from "../../actors/runtime/messages.ts";
 import type { Span } from "../../actors/runtime/tracing.ts";
 import { Client } from "../client/client.ts";
 import { DenamoError } from "../client/errors.ts";

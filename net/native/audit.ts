@@ -2,7 +2,7 @@
 
 import type { Log, LogFields } from "../../actors/runtime/environment.ts";
 import type { OperatorProtocol } from "../../actors/operator/protocol.ts";
-import type { Kind } from "../../actors/runtime/protocol.ts";
+import type { Kind } from "../../actors/runtime/messages.ts";
 import { ADMIN_REQUESTS } from "../wire/messages/admin.ts";
 import type { AdminReply } from "../wire/messages/control.ts";
 

@@ -15,7 +15,7 @@ import { crc32c } from "../../actors/runtime/crc32c.ts";
 import type { Timer } from "../../actors/runtime/environment.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import { Recent } from "../../actors/runtime/recent.ts";
-import type { Protocol, Ref } from "../../actors/runtime/protocol.ts";
+import type { Protocol, Ref } from "../../actors/runtime/messages.ts";
 import type { Channel } from "../wire/channel.ts";
 import { writeOutcome } from "../wire/codec.ts";
 import type { Connections } from "./connections.ts";

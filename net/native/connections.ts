@@ -11,22 +11,13 @@ import type { NodeId } from "../../actors/objects/ids.ts";
 import type { ActorContext } from "../../actors/runtime/actor.ts";
 import type { Connection, Listener } from "../../actors/runtime/environment.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
-import type { Address } from "../../actors/runtime/protocol.ts";
+import type { Address } from "../../actors/runtime/messages.ts";
 import { acceptAll } from "../accept.ts";
 import { Channel, reasonOf } from "../wire/channel.ts";
 import { EnvelopeCodec } from "../wire/codec.ts";
 import { validateHello, validatePeer } from "../wire/handshake.ts";
-import {
-  ABOUT,
-  type About,
-  type Facts,
-  HELLO,
-  type Hello,
-  REFUSED,
-  type Refused,
-  type Version,
-  WELCOME,
-} from "../wire/messages/handshake.ts";
+import { ABOUT, HELLO, type Hello, REFUSED, type Refused, WELCOME } from "../wire/messages/handshake.ts";
+import type { About, Facts, Version } from "../../actors/node/facts.ts";
 import { readMessage } from "../wire/messages/message.ts";
 import { ClientSession } from "./client_session.ts";
 import { RequestFigures } from "../request_figures.ts";

@@ -12,7 +12,7 @@ import {
 } from "../../actors/runtime/environment.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import { periodic } from "../../actors/runtime/periodic.ts";
-import { formatAddress } from "../wire/address.ts";
+import { formatAddress } from "../../actors/runtime/address.ts";
 import { Connections } from "./connections.ts";
 import type { ListenerOptions, ListenerProtocol } from "./listener_options.ts";
 

@@ -3,12 +3,11 @@
 import type { User } from "../../actors/access/users.ts";
 import type { NodeId } from "../../actors/objects/ids.ts";
 import type { Endpoint, Listener } from "../../actors/runtime/environment.ts";
-import type { Envelope, TellResult } from "../../actors/runtime/protocol.ts";
+import type { Envelope, TellResult } from "../../actors/runtime/messages.ts";
 import type { RequestFigures } from "../request_figures.ts";
-import type { PortProtocol } from "../requests.ts";
+import type { PortProtocol } from "../../actors/coordinator/protocol.ts";
 import type { ControlCodec } from "../wire/control_codec.ts";
-import type { NodeFacts } from "../wire/handshake.ts";
-import type { About, Facts } from "../wire/messages/handshake.ts";
+import type { About, Facts, NodeFacts } from "../../actors/node/facts.ts";
 import { ListeningEnd, type SendTimes } from "../wire/sent_at.ts";
 
 export interface ListenerStatus {

@@ -5,14 +5,15 @@ import type { NodeId } from "../../actors/objects/ids.ts";
 import type { ActorContext } from "../../actors/runtime/actor.ts";
 import { type Connection, NetworkError, type Timer } from "../../actors/runtime/environment.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
-import type { Envelope, Protocol } from "../../actors/runtime/protocol.ts";
-import { parseAddress } from "../wire/address.ts";
+import type { Envelope, Protocol } from "../../actors/runtime/messages.ts";
+import { parseAddress } from "../../actors/runtime/address.ts";
 import { Channel, reasonOf } from "../wire/channel.ts";
 import type { EnvelopeCodec } from "../wire/codec.ts";
 import type { Frame } from "../wire/frame.ts";
 import { greet, HandshakeRefused } from "../wire/greet.ts";
-import { type NodeFacts, validatePeer } from "../wire/handshake.ts";
-import { type Facts, PING, PONG } from "../wire/messages/handshake.ts";
+import { validatePeer } from "../wire/handshake.ts";
+import type { Facts, NodeFacts } from "../../actors/node/facts.ts";
+import { PING, PONG } from "../wire/messages/handshake.ts";
 import { readMessage } from "../wire/messages/message.ts";
 
 export interface PeerStatus {

@@ -4,12 +4,13 @@ import type { PutRequest } from "../../actors/coordinator/protocol.ts";
 import type { ReplicaStoreProtocol } from "../../actors/replica_store/protocol.ts";
 import type { Log } from "../../actors/runtime/environment.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
-import type { Address, Body, Envelope, TellResult } from "../../actors/runtime/protocol.ts";
+import type { Address, Body, Envelope, TellResult } from "../../actors/runtime/messages.ts";
 import { ShapeError } from "../../actors/runtime/shape.ts";
 import type { Channel } from "../wire/channel.ts";
 import type { EnvelopeCodec } from "../wire/codec.ts";
 import type { Frame } from "../wire/frame.ts";
-import { type Facts, PING, PONG } from "../wire/messages/handshake.ts";
+import { PING, PONG } from "../wire/messages/handshake.ts";
+import type { Facts } from "../../actors/node/facts.ts";
 import { readMessage } from "../wire/messages/message.ts";
 import type { ListenerOptions } from "./listener_options.ts";
 

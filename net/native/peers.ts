@@ -21,7 +21,7 @@ import type { Member, Ring } from "../../actors/ring_manager/ring.ts";
 import type { ActorContext, ActorSpec } from "../../actors/runtime/actor.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import { periodic } from "../../actors/runtime/periodic.ts";
-import type { Envelope, Transport } from "../../actors/runtime/protocol.ts";
+import type { Envelope, Transport } from "../../actors/runtime/messages.ts";
 import type { ControlCodec } from "../wire/control_codec.ts";
 import { EnvelopeCodec } from "../wire/codec.ts";
 import { Peer, type PeerOptions, type PeerStatus } from "./peer.ts";

@@ -1,5 +1,7 @@
 /** The actor `redis_port`: accepts the connections of Redis clients. */
 
+import { formatAddress, hostAndPort, parseAddress } from "../../actors/runtime/address.ts";
+import { type ProtocolOf, record } from "../../actors/runtime/shape.ts";
 import type { Access } from "../../actors/access/access.ts";
 import type { NodeId } from "../../actors/objects/ids.ts";
 import type { Ring } from "../../actors/ring_manager/ring.ts";
@@ -11,9 +13,9 @@ import { acceptAll } from "../accept.ts";
 import { ContextSeal } from "../native/context_seal.ts";
 import { listen } from "../native/listener.ts";
 import type { RequestFigures } from "../request_figures.ts";
-import { type PortProtocol, Requests } from "../requests.ts";
-import { formatAddress, parseAddress } from "../wire/address.ts";
-import type { About } from "../wire/messages/handshake.ts";
+import { Requests } from "../requests.ts";
+import type { PortProtocol } from "../../actors/coordinator/protocol.ts";
+import type { About } from "../../actors/node/facts.ts";
 import { Cursors } from "./cursors.ts";
 import { ReplyError } from "./reply.ts";
 import { Session } from "./session.ts";
@@ -27,9 +29,12 @@ const FRESH_MS = 1_000;
 /** A client that has neither sent nor read anything for this long may be disconnected to make room for another one. */
 const IDLE_MS = 10_000;
 
-export type RedisPortProtocol = PortProtocol & {
-  /** Return the address of this Redis port, `host:port`. Any member may ask. */
-  address: [Record<never, never>, { address: string }];
+export const REDIS_PORT_MESSAGES = {
+  /** Return the address of this Redis port, `host:port`. */
+  address: { body: record({}), reply: record({ address: hostAndPort }) },
+};
+
+export type RedisPortProtocol = PortProtocol & ProtocolOf<typeof REDIS_PORT_MESSAGES> & {
   /** Send a failure for each request whose deadline has passed. Sent by the actor's own timer. */
   tick: [Record<never, never>, void];
 };

@@ -36,11 +36,11 @@ export function resultOf<T extends { readonly ok: true }>(outcome: T | Failure):
 }
 
 /** Returns the answer to a request that changes a key, and counts it in `client.writes`. @throws {RequestFailed} */
-export async function written<T extends { readonly ok: true }>(
+export async function written<T extends { readonly ok: true } | Failure>(
   client: Session,
-  outcome: Promise<T | Failure>,
-): Promise<T> {
-  const result = resultOf(await outcome);
+  outcome: Promise<T>,
+): Promise<T & { readonly ok: true }> {
+  const result = resultOf(await outcome as T & { readonly ok: true } | Failure);
   client.writes++;
   return result;
 }

@@ -1,7 +1,7 @@
 import type { CoordinatorProtocol, PutRequest } from "../../actors/coordinator/protocol.ts";
 import type { Keep } from "../../actors/handoff/protocol.ts";
 import type { ReplicaStoreProtocol } from "../../actors/replica_store/protocol.ts";
-import type { Address, Body, Envelope, Kind } from "../../actors/runtime/protocol.ts";
+import type { Address, Body, Envelope, Kind } from "../../actors/runtime/messages.ts";
 import { type ControlCodec, remaining } from "./control_codec.ts";
 import { type Frame, WireError } from "./frame.ts";
 import type { FrameWriter } from "./frame_writer.ts";

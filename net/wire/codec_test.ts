@@ -20,7 +20,8 @@ import {
 } from "./messages/handshake.ts";
 import { type Message, readMessage, writeMessage } from "./messages/message.ts";
 import { KEEP, READ, READ_ANSWER, READ_HINT, STORED, WRITE, WRITE_ANSWER } from "./messages/replicas.ts";
-import { DONE, FAILED, FAILURE_CODES, GET, GOT, PUT } from "./messages/requests.ts";
+import { DONE, FAILED, GET, GOT, PUT } from "./messages/requests.ts";
+import { FAILURE_CODES } from "../../actors/coordinator/protocol.ts";
 
 /** Encode a message as one frame. */
 function bytesOf<T>(

@@ -1,22 +1,13 @@
 import { LIMITS } from "../../actors/runtime/limits.ts";
-import type { Envelope } from "../../actors/runtime/protocol.ts";
-import { type Shape, shape, ShapeError } from "../../actors/runtime/shape.ts";
+import type { Envelope } from "../../actors/runtime/messages.ts";
+import { type Messages, type Shape, shape, ShapeError } from "../../actors/runtime/shape.ts";
 import type { Frame } from "./frame.ts";
 import type { FrameWriter } from "./frame_writer.ts";
 import { CONTROL, CONTROL_REPLY } from "./messages/control.ts";
 import { readMessage, writeMessage } from "./messages/message.ts";
 
-export interface ControlShapes {
-  /** The shape of the body. */
-  readonly body: Shape<unknown>;
-  /** The shape of the reply; absent if the message has none. */
-  readonly reply?: Shape<unknown>;
-}
-
 /** The shapes of all messages, by actor and kind. */
-export type ControlRegistry = {
-  readonly [actor: string]: { readonly [kind: string]: ControlShapes };
-};
+export type ControlRegistry = { readonly [actor: string]: Messages };
 
 /** A message that was sent with `ask`, and waits for its reply. The codec validates the reply by its shape. */
 interface Asked {
@@ -97,7 +88,7 @@ export class ControlCodec {
     return { ...addresses, kind: "", body: shape(asked.reply, body), ask: number - 1 };
   }
 
-  #find(actor: string, kind: string): ControlShapes | undefined {
+  #find(actor: string, kind: string): Messages[string] | undefined {
     const kinds = Object.hasOwn(this.registry, actor) ? this.registry[actor] : undefined;
     return kinds && Object.hasOwn(kinds, kind) ? kinds[kind] : undefined;
   }

@@ -2,12 +2,12 @@
 
 import { type Environment, NetworkError } from "../../actors/runtime/environment.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
-import { parseAddress } from "./address.ts";
+import { parseAddress } from "../../actors/runtime/address.ts";
 import { Channel } from "./channel.ts";
 import { WireError } from "./frame.ts";
-import type { NodeFacts } from "./handshake.ts";
+import type { Facts, NodeFacts, Version } from "../../actors/node/facts.ts";
 import type { ProcessLife } from "../../actors/node/lives.ts";
-import { type Facts, HELLO, PROTOCOL_VERSION, REFUSED, type Version, WELCOME } from "./messages/handshake.ts";
+import { HELLO, PROTOCOL_VERSION, REFUSED, WELCOME } from "./messages/handshake.ts";
 import { readMessage } from "./messages/message.ts";
 
 const SILENT = "the node hung up in the handshake; perhaps it has just stopped, " +

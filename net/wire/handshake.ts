@@ -3,21 +3,8 @@
  * intervals. All functions are pure.
  */
 
-import type { NodeId } from "../../actors/objects/ids.ts";
-import type { Introduction, ProcessLife } from "../../actors/node/lives.ts";
-import type { Facts, Hello, Refused, Version } from "./messages/handshake.ts";
-
-/** What a node knows about itself and about others. It is read again for every handshake, because a join changes it. */
-export interface NodeFacts extends Facts {
-  /** The newest protocol version that this node speaks. */
-  readonly version: Version;
-  /** Returns an earlier start of the other node that only this node remembers; null if there is none. */
-  lifeForgottenBy(theirs: Introduction): ProcessLife | null;
-  /** Whether this id belongs to a former member. Such a node can never be a member again. */
-  isRemoved(id: NodeId): boolean;
-  /** Whether this id is a member of this node's ring. */
-  isMember(id: NodeId): boolean;
-}
+import type { Hello, Refused } from "./messages/handshake.ts";
+import type { Facts, NodeFacts, Version } from "../../actors/node/facts.ts";
 
 /** Decide about a new connection. Returns why it is refused, or the version to speak. */
 export function validateHello({ version: theirs, facts }: Hello, own: NodeFacts): Refused | Version {

@@ -6,7 +6,8 @@ import { FrameReader } from "./frame_reader.ts";
 import { FrameWriter } from "./frame_writer.ts";
 import { ADDED, PROTOCOL_VERSION, REFUSAL_CODES } from "./messages/handshake.ts";
 import { type Message, readMessage, writeMessage } from "./messages/message.ts";
-import { DONE, FAILURE_CODES, PUT, type PutBody } from "./messages/requests.ts";
+import { DONE, PUT, type PutBody } from "./messages/requests.ts";
+import { FAILURE_CODES } from "../../actors/coordinator/protocol.ts";
 
 /** Removes the padding that `deno fmt` adds to tables. */
 const TABLES = (text: string) => text.replaceAll(/ +/g, " ");

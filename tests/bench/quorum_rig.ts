@@ -12,7 +12,7 @@ import { replicaStore } from "../../actors/replica_store/replica_store.ts";
 import type { Ring } from "../../actors/ring_manager/ring.ts";
 import type { RingManagerProtocol } from "../../actors/ring_manager/protocol.ts";
 import { crc32c } from "../../actors/runtime/crc32c.ts";
-import type { Ref } from "../../actors/runtime/protocol.ts";
+import type { Ref } from "../../actors/runtime/messages.ts";
 import { type ActorSpec, ActorSystem } from "../../actors/runtime/mod.ts";
 import { realEnvironment } from "../../actors/runtime/real/mod.ts";
 import { openMemoryEngine } from "../../storage/memory/engine.ts";

@@ -11,7 +11,7 @@ import type { TreeProtocol } from "../../actors/replica_store/tree_protocol.ts";
 import { partitionOf } from "../../actors/ring_manager/ring.ts";
 import { compareBytes, encodeUtf8, equalBytes } from "../../actors/runtime/bytes.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
-import type { Body, Envelope } from "../../actors/runtime/protocol.ts";
+import type { Body, Envelope } from "../../actors/runtime/messages.ts";
 import { defaulted, parseFlags, toggled } from "../../cli/flags.ts";
 import * as kind from "../../cli/kinds.ts";
 import type { RealTerminal } from "../../cli/terminal.ts";

@@ -6,7 +6,7 @@
  */
 
 import { Client } from "../../mod.ts";
-import type { ConnectOptions } from "../../net/api/client.ts";
+import type { ConnectOptions } from "../../net/api/client_mod.ts";
 import { PERMISSIONS, V8_FLAGS } from "../../cli/local_node.ts";
 
 /** The root of the repository. */

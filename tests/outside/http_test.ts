@@ -6,7 +6,7 @@ import { LIMITS } from "../../actors/runtime/limits.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../actors/runtime/testing/assert.ts";
 import { newAuthority, signedBy } from "../../cli/certificates.ts";
 import { percentEncode } from "../../net/http/testing/api.ts";
-import type { HttpOptions } from "../../net/http/http_options.ts";
+import type { HttpOptions } from "../../actors/node/options.ts";
 import { type Answerer, HttpPort } from "../../net/http/http_port.ts";
 import { Node, type NodeOptions } from "../../net/node.ts";
 import { Client } from "../../net/client/client.ts";

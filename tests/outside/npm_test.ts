@@ -2,7 +2,7 @@
 
 import { buildPackage } from "../../cli/npm.ts";
 import { assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
-import type { ConnectOptions } from "../../net/api/client.ts";
+import type { ConnectOptions } from "../../net/api/client_mod.ts";
 import { isInstalled, ROOT, Running, Scratch, Trio } from "./harness.ts";
 
 const SECRET = "0123456789abcdef".repeat(3);

@@ -23,13 +23,13 @@ import { History, type Operation } from "./history.ts";
 import { withOneDown } from "./one_down.ts";
 import { PARTITIONS, type Plan } from "./plan.ts";
 import { REDIS_PORT, stringsOf } from "./redis_strings.ts";
-import { smallNodes } from "./small_nodes.ts";
+import { type Cores, smallNodes } from "./small_nodes.ts";
 import { Caller, work } from "./workload.ts";
 
 /** Options that are not part of a plan: observers, and planted bugs. */
 export interface SimulateOptions {
   /** Substitutes that plant bugs in the nodes. */
-  readonly cores?: ClusterOptions["cores"];
+  readonly cores?: Cores;
   /** Substitutes that plant bugs in the clients. */
   readonly client?: ClusterOptions["client"];
   /**

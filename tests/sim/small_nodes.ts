@@ -9,7 +9,6 @@ import { HashTree } from "../../actors/repair/hash_tree.ts";
 import { hasLongHistory } from "../../actors/objects/history.ts";
 import { isSimple } from "../../actors/objects/simple.ts";
 import { mint, type Write } from "../../actors/objects/object.ts";
-import type { ClusterOptions } from "../../net/cluster/cluster.ts";
 import type { NodeCores } from "../../net/node.ts";
 import { NODE_MEMORY_CORE } from "../../actors/node/stores.ts";
 import type { Engine, ScanOptions } from "../../storage/engine.ts";
@@ -62,10 +61,13 @@ export interface Witness {
   onMinted(write: Write): void;
 }
 
+/** The decisions to replace: for all nodes, or for the node with each index. */
+export type Cores = NodeCores | ((index: number) => NodeCores);
+
 /** Returns the substitutes for the nodes of a plan. They include those in `cores`, which may plant bugs. */
 export function smallNodes(
   { hintBytes, timeoutMs, pageKeys = Infinity, isWatched = false }: Plan,
-  cores: ClusterOptions["cores"] = {},
+  cores: Cores = {},
   { onStore, onHintActor, onMinted, watch }: Witness,
 ): (index: number) => NodeCores {
   return (index) => {

@@ -6,6 +6,7 @@ import type { Simulation } from "../../actors/simulated/simulation.ts";
 import type { Client } from "../../net/client/client.ts";
 import { DenamoError } from "../../net/client/errors.ts";
 import { Cluster, type ClusterOptions } from "../../net/cluster/cluster.ts";
+import type { Cores } from "./small_nodes.ts";
 
 /** A simulated cluster, and tools to control it. */
 export interface Stage {
@@ -24,7 +25,7 @@ export interface Stage {
  * damage its single journal. Histories (`deno task sim`) use the default engine of real nodes.
  */
 export async function onStage(
-  options: Omit<ClusterOptions, "seed"> & { readonly seed?: number },
+  options: Omit<ClusterOptions, "cores"> & { readonly cores?: Cores },
   play: (stage: Stage) => Promise<void>,
 ): Promise<void> {
   const node = {

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Body, Reply } from "../../runtime/protocol.ts";
+import type { Body, Reply } from "../../runtime/messages.ts";
 import { encodeUtf8, equalBytes } from "../../runtime/bytes.ts";
 import { Simulation } from "../../simulated/simulation.ts";
 import { fake } from "../../runtime/testing/fake.ts";

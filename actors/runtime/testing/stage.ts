@@ -5,8 +5,7 @@
  */
 
 import type { ActorContext, ActorSpec, AnyActorSpec } from "../actor.ts";
-import type { Address, AskErrorCode, Envelope } from "../protocol.ts";
-import { AskError } from "../protocol.ts";
+import { type Address, AskError, type AskErrorCode, type Envelope } from "../messages.ts";
 import type { SupervisorSpec } from "../supervisor.ts";
 import { ActorSystem } from "../system.ts";
 import { assertInstanceOf, fail } from "./assert.ts";

@@ -4,7 +4,7 @@
  * `PROTOCOL.md`, "Control", has the layouts.
  */
 
-import type { AskErrorCode } from "../../../actors/runtime/protocol.ts";
+import type { AskErrorCode } from "../../../actors/runtime/messages.ts";
 import { decodeMsgpack, encodeMsgpack, MsgpackError } from "../../../actors/runtime/msgpack.ts";
 import {
   list,

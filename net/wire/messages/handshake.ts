@@ -1,18 +1,11 @@
 /** The messages of the handshake, and those that keep a connection alive. Layouts: `PROTOCOL.md`, "Handshake". */
 
 import { equalBytes } from "../../../actors/runtime/bytes.ts";
-import type { Introduction, ProcessLife } from "../../../actors/node/lives.ts";
+import type { ProcessLife } from "../../../actors/node/lives.ts";
 import type { Frame } from "../frame.ts";
 import type { FrameWriter } from "../frame_writer.ts";
 import { flags, type Message, ordinal, shortUtf8, word } from "./message.ts";
-
-/** A protocol version. */
-export interface Version {
-  /** Raised when older and newer versions can no longer talk to each other. */
-  readonly major: number;
-  /** Raised when something is added, but older and newer versions can still talk to each other. */
-  readonly minor: number;
-}
+import type { About, Facts, Version } from "../../../actors/node/facts.ts";
 
 /**
  * The newest protocol version that this release speaks. The major number must be the same on both sides. If the minor
@@ -37,20 +30,6 @@ export const ADDED = {
 
 /** `DNMO`: the first bytes of a hello. */
 export const MAGIC: Uint8Array = Uint8Array.of(0x44, 0x4e, 0x4d, 0x4f);
-
-/** What a node tells about itself in a handshake. The other side compares it with its own cluster and settings. */
-export interface Facts extends Introduction {
-  readonly address: string;
-  readonly cluster: string;
-  /** The cluster's id, 32 hex digits. */
-  readonly clusterId: string;
-  /** The number of partitions Q. */
-  readonly partitions: number;
-  /** The number of replicas N. */
-  readonly n: number;
-  readonly hash: string;
-  readonly epoch: number;
-}
 
 /** Why a handshake is refused. Append-only, because a position in this list is the number on the wire. */
 export const REFUSAL_CODES = [
@@ -177,23 +156,6 @@ export const REFUSED: Message<Refused> = {
     return { code, ...(forgotten && { forgotten }), message: frame.text(frame.left) };
   },
 };
-
-/** The address and the zone of a member. */
-export interface Place {
-  /** The address at which the member is reached, `host:port`. */
-  readonly address: string;
-  /** The member's failure zone. Empty if the sender speaks a protocol version without zones. */
-  readonly zone: string;
-}
-
-/** A node's report about itself and its cluster. Clients get it after the handshake, and again whenever it changes. */
-export interface About {
-  /** The id of the cluster, 32 hex digits. Null if the node speaks a protocol version without this field. */
-  readonly clusterId: string | null;
-  /** Why this node cannot serve requests for keys now, in words; null if it can. */
-  readonly refusing: string | null;
-  readonly members: readonly Place[];
-}
 
 export const ABOUT: Message<About> = {
   number: 6,

@@ -6,13 +6,13 @@
  * request, including the fields that are in the header of the frame.
  */
 
-import type {
-  Placement,
-  ReadAnswer,
-  ReplicaRead,
-  ReplicaWrite,
-  WriteAnswer,
-  WriteRefusal,
+import {
+  type Placement,
+  type ReadAnswer,
+  type ReplicaRead,
+  type ReplicaWrite,
+  WRITE_REFUSALS,
+  type WriteAnswer,
 } from "../../../actors/replica_store/protocol.ts";
 import type { Keep } from "../../../actors/handoff/protocol.ts";
 import type { Frame } from "../frame.ts";
@@ -31,19 +31,8 @@ const READ_CODES = [
   "unavailable",
 ] as const;
 
-/** The outcomes of a write. An outcome's position is its number on the wire, so new ones are added at the end. */
-const WRITE_CODES: readonly ("ok" | WriteRefusal)[] = [
-  "ok",
-  "wrong-epoch",
-  "overloaded",
-  "unavailable",
-  "unreadable",
-  "corrupt",
-  "future-dot",
-  "ring-changing",
-  "hints-full",
-  "collected",
-];
+/** The outcomes of a write. An outcome's position is its number on the wire. */
+const WRITE_CODES = ["ok", ...WRITE_REFUSALS] as const;
 
 export const WRITTEN: WriteAnswer = { ok: true };
 const DEFINITE = 1, EPOCH = 2;

@@ -4,13 +4,13 @@
  */
 
 import type { Traced } from "../../../actors/runtime/tracing.ts";
-import type {
-  Failure,
-  FailureCode,
-  GetRequest,
-  GetSuccess,
-  PutRequest,
-  PutSuccess,
+import {
+  type Failure,
+  FAILURE_CODES,
+  type GetRequest,
+  type GetSuccess,
+  type PutRequest,
+  type PutSuccess,
 } from "../../../actors/coordinator/protocol.ts";
 import { isContentType, type SiblingValue } from "../../../actors/objects/object.ts";
 import { encodeUtf8 } from "../../../actors/runtime/bytes.ts";
@@ -19,22 +19,6 @@ import { type Frame, WireError } from "../frame.ts";
 import type { FrameWriter } from "../frame_writer.ts";
 import { ADDED } from "./handshake.ts";
 import { flags, type Message, ordinal, shortUtf8, word } from "./message.ts";
-
-/** The codes of failures. The position in this list is the number on the wire, so new codes are added at the end. */
-export const FAILURE_CODES: readonly FailureCode[] = [
-  "quorum-unmet",
-  "timeout",
-  "overloaded",
-  "bad-context",
-  "too-large",
-  "too-many-siblings",
-  "bad-request",
-  "ring-changing",
-  "unavailable",
-  "stopping",
-  "forbidden",
-  "not-a-number",
-];
 
 const DELETE = 1, CONTEXT = 2, FORWARDED = 4, STRICT = 8, SLOPPY = 16, FALLBACK = 32, TTL = 64;
 const EXPIRES = 128, REPLACE = 256, AGAIN = 512, ADDS = 1024, TYPED = 2048, AGED = 4096;

@@ -3,8 +3,8 @@
  *
  * @example
  * ```ts
- * import { Client } from "./client.ts"; // @denamo/denamo/client
- * import { Node } from "./node.ts"; // @denamo/denamo/node
+ * import { Client } from "./client_mod.ts"; // @denamo/denamo/client
+ * import { Node } from "./node_mod.ts"; // @denamo/denamo/node
  * import { assertEquals } from "@std/assert";
  *
  * const path = await Deno.makeTempDir();
@@ -68,7 +68,7 @@ export type { Refusal } from "../../actors/ring_manager/protocol.ts";
 export type { Help, Problem, ProblemCode, Severity, Verdict } from "../../actors/operator/verdict.ts";
 export type { PartitionHealth, RepairStatus } from "../../actors/repair/anti_entropy.ts";
 export type { BudgetSettings, BudgetStatus } from "../../actors/repair/budget.ts";
-export type { CollectionStatus, Report as CollectionReport } from "../../actors/repair/collection_core.ts";
+export type { CollectionStatus } from "../../actors/repair/collection_core.ts";
 export type { CopyStatus } from "../../actors/repair/refiller.ts";
 export type { Epochs, Said } from "../../actors/replica_store/collection.ts";
 export type { ReplicaStoreStatus } from "../../actors/replica_store/protocol.ts";
@@ -76,7 +76,7 @@ export type { TreeStatus } from "../../actors/replica_store/tree_protocol.ts";
 export type { MoveReport, MoveReports } from "../../actors/ring_manager/moves.ts";
 export type { Move } from "../../actors/ring_manager/plan.ts";
 export type { Member, Motion, Ring, RingChange } from "../../actors/ring_manager/ring.ts";
-export type { HttpOptions } from "../http/http_options.ts";
+export type { HttpOptions } from "../../actors/node/options.ts";
 export type { EngineStats, SyncPolicy } from "../../storage/engine.ts";
 export type { ProcessFigures } from "../../actors/runtime/real/process.ts";
 export type { TraceExportStatus } from "../../actors/runtime/tracing.ts";

@@ -1,6 +1,8 @@
 /** Addresses of the form `host:port`, as configurations and rings have them. */
 
-import type { Endpoint } from "../../actors/runtime/environment.ts";
+import type { Endpoint } from "./environment.ts";
+import { LIMITS } from "./limits.ts";
+import { type Shape, ShapeError, text } from "./shape.ts";
 
 /**
  * Parse an address. An IPv6 address stands in brackets. Returns null if `address` is not valid.
@@ -31,3 +33,10 @@ export function formatAddress({ host, port }: Endpoint): string {
 export function isLoopback(host: string): boolean {
   return host === "localhost" || host === "::1" || /^127(\.\d{1,3}){3}$/.test(host);
 }
+
+/** The shape of an address in a message. */
+export const hostAndPort: Shape<string> = (value, path) => {
+  const address = text(LIMITS.nameBytes, 1)(value, path);
+  if (parseAddress(address) === null) throw new ShapeError(path, "host:port", value);
+  return address;
+};

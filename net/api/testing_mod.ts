@@ -3,7 +3,7 @@
  *
  * @example Test your application while messages are lost, links are cut, and processes end or are suspended
  * ```ts
- * import { Cluster } from "./testing.ts"; // @denamo/denamo/testing
+ * import { Cluster } from "./testing_mod.ts"; // @denamo/denamo/testing
  * import { assert } from "@std/assert";
  *
  * for (let seed = 1; seed <= 3; seed++) {
@@ -23,7 +23,7 @@
  *
  * @example Cause a single fault
  * ```ts
- * import { Cluster } from "./testing.ts"; // @denamo/denamo/testing
+ * import { Cluster } from "./testing_mod.ts"; // @denamo/denamo/testing
  * import { assertEquals } from "@std/assert";
  *
  * await using cluster = await Cluster.inProcess({ nodes: 3, seed: 7 });
@@ -54,4 +54,4 @@ export type { LinkFaults, SeenMessage, Travelling } from "../../actors/simulated
 export type { Trouble } from "../cluster/nemesis.ts";
 export type { SimulatedNetwork, SocketFaults } from "../../actors/simulated/network.ts";
 export type { SimulatedRandom } from "../../actors/simulated/random.ts";
-export type { Version as ProtocolVersion } from "../wire/messages/handshake.ts";
+export type { Version as ProtocolVersion } from "../../actors/node/facts.ts";

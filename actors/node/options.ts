@@ -1,10 +1,9 @@
-import type { ConflictPolicy } from "../actors/objects/conflicts.ts";
-import { LIMITS } from "../actors/runtime/limits.ts";
-import type { Settings } from "../actors/node/settings.ts";
-import type { SyncPolicy } from "../storage/engine.ts";
-import { DEFAULT_ENGINE, type EngineName } from "../storage/engines.ts";
-import { isLoopback, parseAddress } from "./wire/address.ts";
-import type { HttpOptions } from "./http/http_options.ts";
+import type { ConflictPolicy } from "../objects/conflicts.ts";
+import { LIMITS } from "../runtime/limits.ts";
+import type { SyncPolicy } from "../../storage/engine.ts";
+import { DEFAULT_ENGINE, type EngineName } from "../../storage/engines.ts";
+import { isLoopback, parseAddress } from "../runtime/address.ts";
+import type { Keys } from "../runtime/real/credentials.ts";
 
 /** The options of a node. Each of them has a default; see `cli/README.md`. */
 export interface NodeOptions {
@@ -74,6 +73,44 @@ export interface NodeOptions {
   readonly logLevel?: "debug" | "info" | "warn" | "error" | "silent";
   /** The format of the log on standard error. If absent, the application's own LogTape configuration decides. */
   readonly logFormat?: "text" | "json";
+}
+
+/** The options of the HTTP port: its address, its certificate, and who may read the metrics. */
+export interface HttpOptions {
+  /** The port to listen on. */
+  readonly port: number;
+  /** The address to listen on. Default `127.0.0.1`. */
+  readonly host?: string;
+  /** The certificate of the port, as the text of a PEM file. With a certificate and a key, the port speaks HTTPS. */
+  readonly certificate?: string;
+  /** The private key of the certificate, as the text of a PEM file. */
+  readonly key?: string;
+  /**
+   * The certificate of an authority, as the text of a PEM file. Only clients with a certificate from this authority can
+   * then read `/metrics`, and the port needs a certificate itself. Default: everyone can read the metrics.
+   */
+  readonly authority?: string;
+}
+
+/** The options of a node (`NodeOptions`), with defaults for those that are absent. */
+export interface Settings {
+  readonly host: string;
+  readonly keys: Keys;
+  readonly port: number;
+  readonly advertise: string | undefined;
+  readonly cluster: string;
+  readonly seeds: readonly string[];
+  readonly zone: string;
+  readonly weight: number;
+  readonly partitions: number;
+  readonly conflicts: ConflictPolicy;
+  readonly quorum: { readonly n: number; readonly r: number; readonly w: number; readonly sloppy: boolean };
+  readonly heartbeat: { readonly fanout: number; readonly intervalMs: number };
+  readonly engine: EngineName;
+  readonly path: string;
+  readonly sync: SyncPolicy;
+  readonly persist: boolean;
+  readonly reserveBytes: number;
 }
 
 /** Fill in the defaults. Throws a `RangeError` if an option is not valid. */

@@ -1,25 +1,24 @@
-import { Addresses, type Announcement } from "../actors/gossiper/addresses.ts";
-import { ClusterClock } from "../actors/gossiper/cluster_clock.ts";
-import type { RuntimeFigures } from "../actors/operator/options.ts";
-import type { NodeStatus } from "../actors/operator/protocol.ts";
-import type { NodeId } from "../actors/objects/ids.ts";
-import type { CurrentRing } from "../actors/ring_manager/protocol.ts";
-import { HASH_NAME, type Member, type Ring } from "../actors/ring_manager/ring.ts";
-import type { Environment } from "../actors/runtime/environment.ts";
-import { LIMITS } from "../actors/runtime/limits.ts";
-import type { ActorSystem } from "../actors/runtime/mod.ts";
-import type { Transport } from "../actors/runtime/protocol.ts";
-import type { NodeJournal } from "../actors/node/node_journal.ts";
-import { sleep } from "../actors/runtime/periodic.ts";
-import { holdsNothing } from "../actors/repair/mover.ts";
-import type { PortProtocol } from "./requests.ts";
-import { parseAddress } from "./wire/address.ts";
-import { loadAddress, saveAddress } from "./address_memory.ts";
-import type { NodeFacts } from "./wire/handshake.ts";
-import { Lives } from "../actors/node/lives.ts";
-import { type About, type Facts, PROTOCOL_VERSION, type Version } from "./wire/messages/handshake.ts";
-import { Trust } from "../actors/node/trust.ts";
-import type { Settings } from "../actors/node/settings.ts";
+import { Addresses, type Announcement } from "../gossiper/addresses.ts";
+import { ClusterClock } from "../gossiper/cluster_clock.ts";
+import type { RuntimeFigures } from "../operator/options.ts";
+import type { NodeStatus } from "../operator/protocol.ts";
+import type { NodeId } from "../objects/ids.ts";
+import type { CurrentRing } from "../ring_manager/protocol.ts";
+import { HASH_NAME, type Member, type Ring } from "../ring_manager/ring.ts";
+import type { Environment } from "../runtime/environment.ts";
+import { LIMITS } from "../runtime/limits.ts";
+import type { ActorSystem } from "../runtime/mod.ts";
+import type { Transport } from "../runtime/messages.ts";
+import type { NodeJournal } from "./node_journal.ts";
+import { sleep } from "../runtime/periodic.ts";
+import { holdsNothing } from "../repair/mover.ts";
+import type { PortProtocol } from "../coordinator/protocol.ts";
+import { parseAddress } from "../runtime/address.ts";
+import { loadAddress, saveAddress } from "./saved_addresses.ts";
+import type { About, Facts, NodeFacts, Version } from "./facts.ts";
+import { Lives } from "./lives.ts";
+import { Trust } from "./trust.ts";
+import type { Settings } from "./options.ts";
 
 /**
  * If a member reports for this long that another process has this node's id, this node stops. At first the report may
@@ -35,8 +34,8 @@ export class Life {
   current: CurrentRing;
   /** Sends messages to other nodes. Null until the actor `peers` has started. */
   transport: Transport | null = null;
-  /** Called when the address of a member has changed. */
-  onMoved: (node: NodeId) => void = () => {};
+  /** Connects to a member now, unless this node is connected to it at its present address. */
+  dial: (node: NodeId) => void = () => {};
   /** Returns how long ago a member last sent something. The listener sets this function. */
   silentMs: (node: NodeId) => number = () => Infinity;
   /** Returns why this node cannot serve requests for keys; null if it can. The actor `operator` sets this function. */
@@ -72,7 +71,7 @@ export class Life {
     journal: NodeJournal,
     address: string,
     ring: Ring,
-    version: Version = PROTOCOL_VERSION,
+    version: Version,
   ) {
     const { clock } = environment;
     this.clocks = new ClusterClock(journal.identity);
@@ -120,7 +119,7 @@ export class Life {
       ring: current,
       load: (node) => loadAddress(journal, node),
       save: (announcement) => saveAddress(journal, announcement),
-      onMoved: (node) => this.onMoved(node),
+      onMoved: (node) => this.dial(node),
     });
     saveAddress(journal, own());
     this.trust = new Trust(journal, current, environment.log);

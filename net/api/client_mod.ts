@@ -3,8 +3,8 @@
  *
  * @example A shopping cart. If clients have written at the same time, `update` merges their values
  * ```ts
- * import { Client } from "./client.ts"; // @denamo/denamo/client
- * import { Cluster } from "./testing.ts"; // @denamo/denamo/testing
+ * import { Client } from "./client_mod.ts"; // @denamo/denamo/client
+ * import { Cluster } from "./testing_mod.ts"; // @denamo/denamo/testing
  * import { assertEquals } from "@std/assert";
  *
  * await using cluster = await Cluster.inProcess({ nodes: 3 });
@@ -22,7 +22,7 @@
  *
  * @example Delete all sessions
  * ```ts
- * import { Cluster } from "./testing.ts"; // @denamo/denamo/testing
+ * import { Cluster } from "./testing_mod.ts"; // @denamo/denamo/testing
  * import { assertEquals } from "@std/assert";
  *
  * await using cluster = await Cluster.inProcess({ nodes: 1 });
@@ -61,3 +61,4 @@ export { ITEM_TYPES, type ItemType } from "../../actors/objects/stored_key.ts";
 export type { Shown } from "../../actors/objects/conflicts.ts";
 export type { SiblingValue } from "../../actors/objects/object.ts";
 export type { OperatorProtocol } from "../../actors/operator/protocol.ts";
+export { FAILURE_CODES } from "../../actors/coordinator/protocol.ts";

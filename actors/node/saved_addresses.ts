@@ -3,13 +3,12 @@
  * often the member's process was started. Also refuses to start on a copy of a data directory that is in use.
  */
 
-import type { Announcement } from "../actors/gossiper/addresses.ts";
-import type { NodeId } from "../actors/objects/ids.ts";
-import type { Ring } from "../actors/ring_manager/ring.ts";
-import { concatBytes, decodeUtf8, encodeUtf8, putU32, u32At } from "../actors/runtime/bytes.ts";
-import type { Environment } from "../actors/runtime/environment.ts";
-import type { NodeJournal } from "../actors/node/node_journal.ts";
-import { identify } from "./wire/greet.ts";
+import type { Announcement } from "../gossiper/addresses.ts";
+import type { NodeId } from "../objects/ids.ts";
+import type { Ring } from "../ring_manager/ring.ts";
+import { concatBytes, decodeUtf8, encodeUtf8, putU32, u32At } from "../runtime/bytes.ts";
+import type { NodeJournal } from "./node_journal.ts";
+import type { Facts } from "./facts.ts";
 
 const LIFE_BYTES = 4;
 
@@ -39,7 +38,7 @@ function factOf(node: NodeId): string {
  * @throws {Error} that names the directory and the address in use
  */
 export async function refuseSecondProcess(
-  environment: Pick<Environment, "clock" | "network">,
+  identify: (address: string) => Promise<Facts>,
   journal: NodeJournal,
   { path, ring, address }: { readonly path: string; readonly ring: Ring; readonly address: string },
 ): Promise<void> {
@@ -47,7 +46,7 @@ export async function refuseSecondProcess(
   const before = loadAddress(journal, id)?.address ??
     ring.members.find((member) => member.id === id)?.address;
   if (ring.members.length === 1 || before === undefined || before === address) return;
-  const facts = await identify(environment, before).catch(() => null);
+  const facts = await identify(before).catch(() => null);
   if (facts?.nodeId !== id || facts.bootId === bootId || facts.clusterId !== ring.clusterId) return;
   throw new Error(
     `${path} is a copy of the directory of the member at ${before}, which is running; to add a member, start it ` +

@@ -1,0 +1,30 @@
+import { COORDINATOR_CORE } from "../coordinator/core.ts";
+import { GOSSIPER_CORE } from "../gossiper/gossiper.ts";
+import { HANDOFF_CORE } from "../handoff/handoff.ts";
+import { HINT_STORE_CORE } from "../handoff/hint_store.ts";
+import { LISTING_CORE } from "../listing/core.ts";
+import { NODE_MEMORY_CORE } from "./stores.ts";
+import { ANTI_ENTROPY_CORE } from "../repair/anti_entropy.ts";
+import { COLLECTOR_CORE } from "../repair/collection_core.ts";
+import { EXPIRER_CORE } from "../repair/expirer.ts";
+import { MOVER_CORE } from "../repair/mover.ts";
+import { REFILLER_CORE } from "../repair/refiller.ts";
+import { REPLICA_STORE_CORE } from "../replica_store/options.ts";
+import { RING_MANAGER_CORE } from "../ring_manager/ring_manager.ts";
+
+/** Pure functions that make a node's decisions. A test can replace one with a faulty version to simulate a bug. */
+export const NODE_CORES = {
+  coordinator: COORDINATOR_CORE,
+  ringManager: RING_MANAGER_CORE,
+  replicaStore: REPLICA_STORE_CORE,
+  gossiper: GOSSIPER_CORE,
+  refiller: REFILLER_CORE,
+  expirer: EXPIRER_CORE,
+  antiEntropy: ANTI_ENTROPY_CORE,
+  hintStore: HINT_STORE_CORE,
+  handoff: HANDOFF_CORE,
+  mover: MOVER_CORE,
+  collector: COLLECTOR_CORE,
+  keyLister: LISTING_CORE,
+  memory: NODE_MEMORY_CORE,
+};

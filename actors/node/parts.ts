@@ -1,0 +1,270 @@
+/** Connects the actors of a node with each other and with its journal. */
+
+import { Access } from "../access/access.ts";
+import type { GossiperProtocol } from "../gossiper/protocol.ts";
+import { backUp, type BackupSource } from "./backup.ts";
+import { askedOf, loadVote, saveVote } from "./data_directory.ts";
+import type { ProcessLife } from "./lives.ts";
+import type { NodeJournal } from "./node_journal.ts";
+import type { Reserve } from "./reserve.ts";
+import type { Settings } from "./options.ts";
+import { openHintStore, openStore } from "./stores.ts";
+import type { NodeParts } from "./tree.ts";
+import type { NodeStatus } from "../operator/protocol.ts";
+import { Budget } from "../repair/budget.ts";
+import { Collection } from "../replica_store/collection.ts";
+import type { ReplicaStoreProtocol } from "../replica_store/protocol.ts";
+import type { Environment } from "../runtime/environment.ts";
+import { ActorSystem } from "../runtime/mod.ts";
+import { processFigures } from "../runtime/real/process.ts";
+import type { NODE_CORES } from "./cores.ts";
+import { depart, end, type Life, REMOVED } from "./life.ts";
+import type { OperatorOptions } from "../operator/options.ts";
+import * as passwords from "../runtime/real/passwords.ts";
+import { Tracer } from "../runtime/tracing.ts";
+import { EngineError } from "../../storage/engine.ts";
+import { roundFacts, savedRounds } from "./trust.ts";
+
+/** The version of this release, as in deno.json. */
+export const VERSION = "0.1.0";
+
+/** The name of the table of users in the journal. */
+const USERS = "users";
+
+/** The objects that the actors of a node share. */
+export interface Materials {
+  readonly settings: Settings;
+  readonly env: Environment;
+  readonly isSimulated: boolean;
+  readonly cores: typeof NODE_CORES;
+  readonly journal: NodeJournal;
+  readonly reserve: Reserve;
+  readonly budget: Budget;
+  readonly collection: Collection;
+  readonly access: Access;
+  readonly life: Life;
+  readonly tracer: Tracer;
+  readonly system: ActorSystem;
+}
+
+/** The parts of a node that use the network. `net/doors.ts` provides them. */
+export interface Outside
+  extends Pick<NodeParts, "peers" | "doors">, Pick<OperatorOptions, "dashboard" | "others"> {
+  /** Called with the duration of each client request, for the metrics. */
+  onRequest(elapsedMs: number): void;
+  status(): Pick<NodeStatus, "openHttp" | "traces">;
+}
+
+/** Reads a node's identity, ring and users from its journal, and creates the objects that its actors share. */
+export function materialsOf(
+  prepared: Pick<Materials, "settings" | "env" | "isSimulated" | "cores" | "journal" | "reserve">,
+  life: Life,
+  authority: () => string | null,
+): Materials {
+  const { env, journal } = prepared;
+  const { nodeId: node, bootId, address } = life.facts;
+  const members = () => life.ring.members.map(({ id }) => id);
+  const collection = new Collection({
+    node,
+    members,
+    ...savedRounds(journal, life.ring),
+    save: (said) => journal.setAll(roundFacts(life.ring.clusterId, said)),
+  });
+  const budget = new Budget(env.clock);
+  const tracer = new Tracer({ node: address, process: bootId, clock: env.clock });
+  const system = new ActorSystem({ node, environment: env, tracer });
+  const save = async (users: Uint8Array) => {
+    try {
+      await journal.set(USERS, users);
+      return true;
+    } catch (error) {
+      if (!(error instanceof EngineError)) throw error;
+      env.log.error("the users cannot be saved", { why: error.message });
+      return false;
+    }
+  };
+  const access = new Access({ node, members, saved: journal.get(USERS), save, passwords, authority });
+  return { ...prepared, life, collection, budget, tracer, system, access };
+}
+
+export function partsOf(materials: Materials, outside: Outside): NodeParts {
+  const { settings, access, cores, budget, collection, life } = materials;
+  const { wallMs, facts: { nodeId: node } } = life;
+  const { conflicts, quorum } = settings;
+  const ring = () => life.ring;
+  return {
+    ...storesOf(materials),
+    peers: outside.peers,
+    doors: outside.doors,
+    lead: { node, ring },
+    gossiper: gossiperOf(materials),
+    expirer: { ring, wallMs, budget, core: cores.expirer },
+    refiller: { node, budget, core: cores.refiller },
+    antiEntropy: { node, ring, budget, core: cores.antiEntropy },
+    handoff: { node, ring, budget, core: cores.handoff },
+    mover: { node, ring, core: cores.mover },
+    collector: { node, ring, collection, core: cores.collector },
+    access,
+    coordinator: {
+      node,
+      conflicts,
+      wallMs,
+      budget: {
+        observe(elapsedMs) {
+          budget.observe(elapsedMs);
+          outside.onRequest(elapsedMs);
+        },
+        trySpend: (sizeBytes) => budget.trySpend(sizeBytes),
+      },
+      collection,
+      quorum,
+      core: cores.coordinator,
+      onReach: (reached, needed) => life.isCutOff = reached < needed,
+    },
+    keyLister: { node, ring, r: quorum.r, conflicts, wallMs, core: cores.keyLister },
+    operator: operatorOf(materials, outside),
+  };
+}
+
+function storesOf(materials: Materials): Pick<NodeParts, "ringManager" | "replicaStore" | "hintStore"> {
+  const { settings: { conflicts }, cores, journal, collection, life } = materials;
+  const { trust, wallMs, facts: { nodeId: node } } = life;
+  const isConfirmed = () => trust.isConfirmed;
+  const common = { node, conflicts, wallMs, collection, current: () => life.current, isConfirmed };
+  return {
+    ringManager: {
+      node,
+      load: () => loadVote(journal),
+      mayVote: () => trust.mayVote,
+      restoreVote: () => trust.restoreVote(),
+      save: (vote) => saveVote(journal, vote),
+      core: cores.ringManager,
+      onCurrent: (current) => {
+        const isOther = current.ring.clusterId !== life.ring.clusterId;
+        life.current = current;
+        if (isOther) collection.enter();
+      },
+      onRemoved: (wasLeaving) => onRemoved(materials, wasLeaving),
+    },
+    replicaStore: {
+      ...common,
+      core: cores.replicaStore,
+      open: () => openStore(materials, cores.memory, common.node),
+      onSuspects: (partitions) => trust.save({ outdated: partitions }),
+      refusing: () => life.refusingWrites(),
+      // The node has fetched all missing data. If it cannot save this fact, it fetches the data again after a restart.
+      onComplete: () => void trust.save({ missing: "nothing" }).catch(() => {}),
+      onIncomplete: () => trust.save({ missing: "any" }),
+    },
+    hintStore: { ...common, core: cores.hintStore, open: () => openHintStore(materials, cores.memory) },
+  };
+}
+
+function gossiperOf(materials: Materials): NodeParts["gossiper"] {
+  const { settings: { heartbeat }, cores, journal, collection, life, system } = materials;
+  const { addresses, clocks, facts: { nodeId: node, bootId } } = life;
+  return {
+    node,
+    bootId,
+    clocks,
+    collection,
+    addresses,
+    heartbeat,
+    core: cores.gossiper,
+    life: journal.life,
+    silentMs: (member) => life.silentMs(member),
+    onLife: (member, seen) => {
+      if (member !== node && life.facts.isMember(member)) life.lives.onHeard(member, seen);
+    },
+    onForgotten: (known) => void onForgotten(materials, known),
+    onDuplicate: () => end(life, system, duplicate(life)),
+  };
+}
+
+function operatorOf(materials: Materials, { dashboard, others, status }: Outside): NodeParts["operator"] {
+  const { settings, env, isSimulated, access, journal, budget, collection, life, system } = materials;
+  const { conflicts, quorum, seeds, path: directory } = settings;
+  const { addresses, member, facts: { nodeId: node } } = life;
+  const backupSource = backupSourceOf(materials);
+  const clockAheadMs = () => {
+    const clusterMs = life.wallMs();
+    return clusterMs === null ? null : env.clock.wall() - clusterMs;
+  };
+  return {
+    node,
+    version: VERSION,
+    dashboard,
+    collection,
+    access,
+    quorum,
+    seeds,
+    addresses,
+    member,
+    directory,
+    conflicts,
+    budget,
+    asked: askedOf(journal),
+    others,
+    backUp: (directory, onProgress) => backUp(backupSource, directory, onProgress),
+    runtime: () => life.figures(system, { clockAheadMs: clockAheadMs(), ...status() }),
+    process: () => isSimulated ? null : processFigures(),
+    setRefusing: (refusing, refusingWrites) => Object.assign(life, { refusing, refusingWrites }),
+  };
+}
+
+function backupSourceOf({ settings, env, journal, life, system }: Materials): BackupSource {
+  return {
+    settings,
+    environment: env,
+    journal,
+    async copyStore(directory, onProgress) {
+      const store = system.ref<ReplicaStoreProtocol>("replica_store");
+      const { copied } = await store.ask("copyStore", { directory, onProgress }, { timeoutMs: 5_000 });
+      return await copied;
+    },
+    describe: () => {
+      const { nodeId: node, address, cluster } = life.facts;
+      return { denamo: VERSION, node, address, cluster };
+    },
+  };
+}
+
+// --- news about this node from other members -------------------------------------------------------------------
+
+/** Stop this node, because it is no longer in the ring. */
+export function onRemoved({ life, system }: Materials, wasLeaving: boolean): void {
+  if (wasLeaving) void depart(life, system);
+  else end(life, system, REMOVED);
+}
+
+export function duplicate({ facts }: Life): string {
+  return `another process uses the id ${facts.nodeId} of this node`;
+}
+
+/**
+ * Called when a member remembers a start of this node that is missing in this node's journal. Then the data directory
+ * is an older copy, and may lack acknowledged writes and votes on changes of the ring. So the node fetches all data
+ * from the other members, and no longer votes.
+ */
+export async function onForgotten(
+  { env, journal, collection, life, system }: Materials,
+  start: ProcessLife,
+): Promise<void> {
+  // Several members may report the same forgotten start of this node: handle it only once. The exception is a report
+  // with a start number that is not below this node's own: then this node must raise its own number again.
+  if (life.trust.knows(start)) return;
+  collection.doubt();
+  env.log.error("the directory is an older copy: this node fetches all data again, and no longer votes", {
+    life: journal.life,
+    known: start.life,
+  });
+  system.ref<ReplicaStoreProtocol>("replica_store").tell("loseAll", {});
+  try {
+    await life.trust.onForgotten(start);
+    system.ref<GossiperProtocol>("gossiper").tell("outlive", { life: journal.life });
+    for (const { id } of life.ring.members) life.dial(id);
+  } catch (error) {
+    // Until the missing start is in the journal, members refuse this node, and this function is called again.
+    env.log.error("cannot save that the directory is an older copy; trying again", { error: String(error) });
+  }
+}
