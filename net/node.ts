@@ -18,11 +18,11 @@ import { TraceExport } from "./http/trace_export.ts";
 import { listen } from "./native/listener.ts";
 import { NODE_CORES } from "../actors/node/cores.ts";
 import type { Version } from "../actors/node/facts.ts";
-import { outsideOf, type Ports } from "./doors.ts";
+import { outsideOf, type Ports } from "./socket_actors.ts";
 import { LISTENER_CORE } from "./native/listener_options.ts";
 import { identify } from "./wire/greet.ts";
 import { PROTOCOL_VERSION } from "./wire/messages/handshake.ts";
-import { drain, DRAIN_MS, LEFT, Life, REMOVED } from "../actors/node/life.ts";
+import { drain, DRAIN_MS, LEFT, NodeState, REMOVED } from "../actors/node/state.ts";
 import { type NodeOptions, settingsOf } from "../actors/node/options.ts";
 import { type Materials, materialsOf, partsOf, VERSION } from "../actors/node/parts.ts";
 import { formatAddress } from "../actors/runtime/address.ts";
@@ -49,29 +49,29 @@ export class Node implements AsyncDisposable {
   /** Resolves when the node has ended. `reason` is `stopped`, or a text that says why the node ended by itself. */
   readonly terminated: Promise<{ reason: string }>;
   readonly #system: ActorSystem;
-  readonly #life: Life;
+  readonly #state: NodeState;
   readonly #http: HttpPort | null;
   #stopping: Promise<void> | null = null;
 
   /** @ignore */
   private constructor(
-    { system, journal, life }: Materials,
+    { system, journal, state }: Materials,
     { socket: { endpoint }, http, traces }: Ports,
     log: CountedLog,
   ) {
     this.#system = system;
-    this.#life = life;
+    this.#state = state;
     this.#http = http;
-    this.id = life.facts.nodeId;
+    this.id = state.facts.nodeId;
     this.endpoint = endpoint;
-    this.address = life.facts.address;
+    this.address = state.facts.address;
     this.terminated = system.terminated.then(async ({ reason }) => {
       await traces?.close();
       await journal.close().catch((error) =>
-        life.environment.log.error("the journal did not close", { error })
+        state.environment.log.error("the journal did not close", { error })
       );
       log.close();
-      return { reason: life.fenced ?? reason };
+      return { reason: state.fenced ?? reason };
     });
   }
 
@@ -105,10 +105,10 @@ export class Node implements AsyncDisposable {
       const address = settings.advertise ?? formatAddress(socket.endpoint);
       const ring = await ringOf(settings, env, journal, address);
       await refuseSecondProcess((at) => identify(env, at), journal, { path: settings.path, ring, address });
-      const life = new Life(settings, env, journal, address, ring, version);
+      const state = new NodeState(settings, env, journal, address, ring, version);
       const network = secureNetworkOf(env);
       const prepared = { settings, env, isSimulated: environment !== undefined, cores, journal, reserve };
-      const materials = materialsOf(prepared, life, () => network?.authority ?? null);
+      const materials = materialsOf(prepared, state, () => network?.authority ?? null);
       if (network !== undefined) {
         network.logIn = ({ name, password }) => materials.access.logIn(name, password);
       }
@@ -131,7 +131,7 @@ export class Node implements AsyncDisposable {
    * secrets are disconnected. If the secrets cannot be used, the call rejects, and the node keeps the old ones.
    */
   async renew({ secrets = [], http }: Pick<NodeOptions, "secrets" | "http">): Promise<void> {
-    if (secrets.length > 0) await renew(this.#life.environment, { secrets });
+    if (secrets.length > 0) await renew(this.#state.environment, { secrets });
     if (http !== undefined) this.#http?.renew(http);
   }
 
@@ -150,7 +150,7 @@ export class Node implements AsyncDisposable {
   }
 
   async #stop(drainMs: number): Promise<void> {
-    await drain(this.#life, this.#system, drainMs);
+    await drain(this.#state, this.#system, drainMs);
     await this.#system.stop();
     await this.terminated;
   }
@@ -167,7 +167,7 @@ async function serve(
   { http: httpOptions, resp, tracing }: NodeOptions,
   native: Pick<Ports, "socket" | "openNetwork" | "core">,
 ): Promise<Ports> {
-  const { env, reserve, budget, life, tracer, system } = materials;
+  const { env, reserve, budget, state, tracer, system } = materials;
   const traces = tracing === undefined ? null : exportOf(tracing, env, native.openNetwork, tracer);
   const openHttp = openHttpOf(httpOptions);
   const http = httpOptions === undefined ? null : await HttpPort.open(httpOptions, env.log);
@@ -180,7 +180,11 @@ async function serve(
   reserve.keep();
   void system.terminated.then(() => reserve.stop());
   void system.terminated.then(() => budget.close());
-  env.log.info("serving", { address: life.facts.address, node: life.facts.nodeId, epoch: life.ring.epoch });
+  env.log.info("serving", {
+    address: state.facts.address,
+    node: state.facts.nodeId,
+    epoch: state.ring.epoch,
+  });
   return ports;
 }
 

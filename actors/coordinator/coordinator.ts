@@ -135,10 +135,10 @@ export class Coordinator {
         for (const ticket of tickets) this.#onReplicaWrote(ticket, replica, STORED);
       },
       replicaWrote: ({ ticket, replica, answer }) => this.#onReplicaWrote(ticket, replica, answer),
-      minted: ({ ticket, answer }) => {
+      created: ({ ticket, answer }) => {
         const request = this.#underWay.get(ticket);
         if (!(request instanceof PutUnderWay)) return;
-        request.onMinted(answer);
+        request.onCreated(answer);
         this.#settle(request);
       },
       answer: ({ ticket, outcome }, from) => {

@@ -43,8 +43,8 @@ type Listener = {
   answer: [{ ticket: number; outcome: GetOutcome | PutOutcome }, void];
   abandoned: [unknown, void];
 };
-type Store = Record<"read" | "write" | "mint" | "keep", [{ ticket: number }, void]>;
-type RingManager = { current: [unknown, { ring: Ring }]; teach: [{ node: NodeId }, void] };
+type Store = Record<"read" | "write" | "createVersion" | "keep", [{ ticket: number }, void]>;
+type RingManager = { current: [unknown, { ring: Ring }]; sendRing: [{ node: NodeId }, void] };
 type Gossiper = { describe: [unknown, { node: NodeId; liveness: Liveness }[]] };
 
 /** A message that the coordinator has sent. */
@@ -74,7 +74,7 @@ async function begin(more: Partial<CoordinatorOptions> = {}, down: readonly Node
     const start = () => ({
       read: hear("read"),
       write: hear("write"),
-      mint: hear("mint"),
+      createVersion: hear("createVersion"),
       keep: hear("keep"),
     });
     return { name, start };
@@ -91,7 +91,7 @@ async function begin(more: Partial<CoordinatorOptions> = {}, down: readonly Node
   };
   const manager: ActorSpec<RingManager> = {
     name: "ring_manager",
-    start: () => ({ current: () => ({ ring }), teach: ({ node }) => void taught.push(node) }),
+    start: () => ({ current: () => ({ ring }), sendRing: ({ node }) => void taught.push(node) }),
   };
   const gossiper: ActorSpec<Gossiper> = {
     name: "gossiper",
@@ -179,8 +179,8 @@ async function begin(more: Partial<CoordinatorOptions> = {}, down: readonly Node
     },
     /** This node's store creates the version, and these replicas acknowledge it. */
     async write(...replicas: readonly NodeId[]) {
-      const ticket = last("mint");
-      ref.tell("minted", {
+      const ticket = last("createVersion");
+      ref.tell("created", {
         ticket,
         answer: { ok: true, object: objectOf(1, 1), stamp: 0, seen: { clock: [] } },
       });
@@ -253,9 +253,9 @@ Deno.test("coordinator: a forwarded write that arrives twice is handled once", a
   const { put, said, system } = await begin();
   await put("v", { forwarded: true, ticket: 7 });
   await put("v", { forwarded: true, ticket: 7 });
-  assertEquals(await said(), ["mint a1"]);
+  assertEquals(await said(), ["createVersion a1"]);
   await put("v", { forwarded: true, ticket: 8 });
-  assertEquals(await said(), ["mint a1"], "the sender has begun anew");
+  assertEquals(await said(), ["createVersion a1"], "the sender has begun anew");
   await system.stop();
 });
 
@@ -530,7 +530,7 @@ Deno.test("coordinator: a write fails at once when the store refuses it as `too-
   const { ref, put, sent, outcomes, describe, system } = await begin();
   await put("v");
   const answer = { ok: false, code: "too-large", message: "", definite: true } as const;
-  ref.tell("minted", { ticket: sent.at(-1)!.ticket, answer });
+  ref.tell("created", { ticket: sent.at(-1)!.ticket, answer });
   assertEquals([(await describe()).inFlight, outcomes], [0, ["too-large"]]);
   await system.stop();
 });
@@ -551,14 +551,14 @@ Deno.test("coordinator: it ignores an answer that does not fit its request or ha
 
 Deno.test("coordinator: it tells the local store when a new value expires", async () => {
   const { put, sent, system } = await begin();
-  const minted = async (more: Partial<PutRequest>) => {
+  const created = async (more: Partial<PutRequest>) => {
     await put("v", more);
-    const { ttlMs, expiresMs } = sent.findLast(({ what }) => what === "mint a1")!.body as PutRequest;
+    const { ttlMs, expiresMs } = sent.findLast(({ what }) => what === "createVersion a1")!.body as PutRequest;
     return { ttlMs, expiresMs };
   };
-  assertEquals(await minted({}), { ttlMs: undefined, expiresMs: undefined });
-  assertEquals(await minted({ ttlMs: 5 }), { ttlMs: 5, expiresMs: undefined });
-  assertEquals(await minted({ expiresMs: 7 }), { ttlMs: undefined, expiresMs: 7 });
+  assertEquals(await created({}), { ttlMs: undefined, expiresMs: undefined });
+  assertEquals(await created({ ttlMs: 5 }), { ttlMs: 5, expiresMs: undefined });
+  assertEquals(await created({ expiresMs: 7 }), { ttlMs: undefined, expiresMs: 7 });
   await system.stop();
 });
 
@@ -692,7 +692,7 @@ Deno.test("coordinator: a stand-in keeps writes for a replica that is down, and 
   ref.tell("liveness", { node: B, liveness: "down" });
   await put("v");
   await write(SELF, C);
-  assertEquals([await said(), outcomes], [["keep hints of c3", "mint a1", "write b2"], ["ok"]]);
+  assertEquals([await said(), outcomes], [["keep hints of c3", "createVersion a1", "write b2"], ["ok"]]);
   const { hinted, sloppyPuts } = await describe();
   assertEquals([hinted, sloppyPuts], [1, 1]);
   await get();
@@ -728,7 +728,7 @@ Deno.test("coordinator: if all owners of a key are down, another node accepts th
   const { ref, put, write, said, outcomes, describe, system } = await begin(SLOPPY, [], ELSEWHERE);
   for (const node of [B, C]) ref.tell("liveness", { node, liveness: "down" });
   await put("v", { w: 1 });
-  assertEquals([await said(), (await describe()).hinted], [["mint hints of a1"], 1]);
+  assertEquals([await said(), (await describe()).hinted], [["createVersion hints of a1"], 1]);
   await write(SELF);
   assertEquals(outcomes, ["ok"]);
   await system.stop();
@@ -757,7 +757,7 @@ Deno.test("coordinator: while a partition moves, every write is also sent to the
   const { put, write, said, system } = await begin({}, [], { ...TWO_REPLICAS, change });
   await put("v");
   await write();
-  assertEquals(await said(), ["mint a1", "write b2", "write c3"]);
+  assertEquals(await said(), ["createVersion a1", "write b2", "write c3"]);
   await system.stop();
 });
 

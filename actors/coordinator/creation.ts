@@ -16,12 +16,12 @@ export type NewWrite = Pick<PutUnderWay, "nodes" | "place" | "request" | "terms"
  * down come last, because the belief may be wrong. A forwarded write is not forwarded again.
  */
 export function nextCoordinator(write: NewWrite): NodeId | undefined {
-  const { nodes, nodes: { self }, place: { replicas }, request: { forwarded, fallback }, tried } = write;
+  const { nodes, nodes: { self }, place: { replicas }, request: { forwarded, asStandIn }, tried } = write;
   if (replicas.includes(self) && !tried.includes(self)) return self;
   const fastestOf = (ids: NodeId[]) => nodes.latencies.fastest(ids, nodes.now());
   const isLeft = (id: NodeId) => !tried.includes(id);
   const standIns = healthyStandIns(write).filter(isLeft);
-  if (forwarded) return fallback && standIns.includes(self) ? self : undefined;
+  if (forwarded) return asStandIn && standIns.includes(self) ? self : undefined;
   const owners = replicas.filter((id) => id !== self && isLeft(id));
   return fastestOf(owners.filter((id) => !nodes.isDown(id))) ?? standIns[0] ?? fastestOf(owners);
 }

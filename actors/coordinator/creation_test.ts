@@ -9,17 +9,17 @@ interface Case {
   readonly standIns?: readonly string[];
   readonly tried?: readonly string[];
   readonly forwarded?: boolean;
-  readonly fallback?: boolean;
+  readonly asStandIn?: boolean;
 }
 
 function next(
-  { self = IDS[5]!, standIns = IDS.slice(4), tried = [], forwarded = false, fallback = false }: Case,
+  { self = IDS[5]!, standIns = IDS.slice(4), tried = [], forwarded = false, asStandIn = false }: Case,
 ) {
   const isDown = (id: string) => id === IDS[1];
   const latencies = { fastest: ([first]: readonly string[]) => first };
   const nodes = { self, isDown, latencies, now: () => 0 };
   const place = { replicas: IDS.slice(0, 2), others: [], standIns };
-  const request = { forwarded, fallback, value: null };
+  const request = { forwarded, asStandIn, value: null };
   const write = { nodes, place, request, tried, terms: { needed: 1, sloppy: true } };
   return nextCoordinator(write as unknown as NewWrite);
 }
@@ -29,13 +29,13 @@ Deno.test("next coordinator: a node that does not own the key is chosen only aft
   assertEquals(next({ tried: [IDS[0]!] }), IDS[4]);
   assertEquals(next({ tried: [IDS[0]!], standIns: [] }), IDS[1]);
   assertEquals(next({ forwarded: true }), undefined);
-  assertEquals(next({ forwarded: true, fallback: true }), IDS[5]);
+  assertEquals(next({ forwarded: true, asStandIn: true }), IDS[5]);
 });
 
 Deno.test("next coordinator: an owner coordinates a write itself, and no node is tried twice", () => {
   assertEquals(next({ self: IDS[1]! }), IDS[1]);
   assertEquals(next({ self: IDS[1]!, tried: [IDS[1]!] }), IDS[0]);
-  const standIn = { forwarded: true, fallback: true };
+  const standIn = { forwarded: true, asStandIn: true };
   assertEquals(next({ ...standIn, tried: [IDS[5]!] }), undefined);
   assertEquals(next({ ...standIn, standIns: [] }), undefined, "this node is not a stand-in of the key");
 });

@@ -9,7 +9,12 @@
 
 import type { HintStoreProtocol } from "../handoff/protocol.ts";
 import type { NodeId } from "../objects/ids.ts";
-import type { Mint, ReplicaRead, ReplicaStoreProtocol, ReplicaWrite } from "../replica_store/protocol.ts";
+import type {
+  ReplicaRead,
+  ReplicaStoreProtocol,
+  ReplicaWrite,
+  VersionRequest,
+} from "../replica_store/protocol.ts";
 import type { Ring } from "../ring_manager/ring.ts";
 import type { RingManagerProtocol } from "../ring_manager/protocol.ts";
 import type { ActorContext } from "../runtime/mod.ts";
@@ -133,10 +138,10 @@ export class Nodes {
   }
 
   /** Tells this node's replica store to create a version, or its hint store if the version is kept for `target`. */
-  create(mint: Mint, target: NodeId | null): boolean {
+  create(createVersion: VersionRequest, target: NodeId | null): boolean {
     const { store, hints } = this.#peer(this.self);
-    if (target === null) return store.tell("mint", mint) === "sent";
-    const isSent = hints.tell("mint", { ...mint, target }) === "sent";
+    if (target === null) return store.tell("createVersion", createVersion) === "sent";
+    const isSent = hints.tell("createVersion", { ...createVersion, target }) === "sent";
     if (isSent) this.counts.hinted++;
     return isSent;
   }
@@ -148,7 +153,7 @@ export class Nodes {
   }
 
   sendRing(node: NodeId): void {
-    this.context.ref<RingManagerProtocol>("ring_manager").tell("teach", { node });
+    this.context.ref<RingManagerProtocol>("ring_manager").tell("sendRing", { node });
   }
 
   #peer(node: NodeId): Peer {

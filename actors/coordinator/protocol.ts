@@ -4,7 +4,7 @@
 
 import type { Address } from "../runtime/messages.ts";
 import type { Traced } from "../runtime/tracing.ts";
-import type { MintAnswer, ReadAnswer, WriteAnswer } from "../replica_store/protocol.ts";
+import type { ReadAnswer, VersionAnswer, WriteAnswer } from "../replica_store/protocol.ts";
 import type { NodeId, RequestId } from "../objects/ids.ts";
 import type { Shown } from "../objects/conflicts.ts";
 import type { Liveness } from "../gossiper/rumour.ts";
@@ -147,7 +147,7 @@ export interface PutRequest extends ClientRequest {
   /** Whether another coordinator forwarded the write to this node. If so, this node does not forward it again. */
   readonly forwarded: boolean;
   /** Only with `forwarded`: whether this node creates the version although it does not own the key. */
-  readonly fallback?: boolean;
+  readonly asStandIn?: boolean;
 }
 
 export type OriginProtocol = {
@@ -174,7 +174,7 @@ export type CoordinatorProtocol = OriginProtocol & {
   /** A replica's answer to `replica_store.write`. A success usually arrives as the message `stored` instead. */
   replicaWrote: [{ ticket: number; replica: NodeId; answer: WriteAnswer }, void];
   /** This node's replica store or hint store has created a version, or refused to. Sent only by this node. */
-  minted: [{ ticket: number; answer: MintAnswer }, void];
+  created: [{ ticket: number; answer: VersionAnswer }, void];
   /** The ring has changed. Sent only by this node. */
   ring: [{ ring: Ring }, void];
   /** The connection to a member broke, or the member seems to be down. Messages may be lost. Sent only by this node. */

@@ -29,7 +29,7 @@ import { decodeSeen, encodeContext, type Seen } from "../objects/context.ts";
 import type { NodeId } from "../objects/ids.ts";
 import { knows, seenAfter, seenIn, type StoredObject, valueOf } from "../objects/object.ts";
 import { counted } from "../objects/tally.ts";
-import type { Mint, MintAnswer, ReadAnswer, WriteAnswer } from "../replica_store/protocol.ts";
+import type { ReadAnswer, VersionAnswer, VersionRequest, WriteAnswer } from "../replica_store/protocol.ts";
 import type { Coordinator } from "./coordinator.ts";
 import { Creation, isCutOff } from "./creation.ts";
 import { KeyRead, type ReadTerms } from "./key_read.ts";
@@ -164,13 +164,13 @@ export class PutUnderWay {
     this.#phase = { name: "creating", work: new Creation(this, coordinator) };
     this.request.span?.note("coordinators", nodes.nameOf(coordinator));
     const isSent = coordinator === nodes.self
-      ? nodes.create(this.#mint(caughtUp), this.#standsInFor)
+      ? nodes.create(this.#createVersion(caughtUp), this.#standsInFor)
       : nodes.forward(coordinator, {
         ...this.request,
         w,
         sloppy,
         forwarded: true,
-        fallback: !replicas.includes(coordinator),
+        asStandIn: !replicas.includes(coordinator),
         again: this.#isAgain,
         origin: { node: nodes.self, actor: "coordinator" },
         ticket,
@@ -179,7 +179,7 @@ export class PutUnderWay {
   }
 
   /** Builds the request to create the version. It lists each field, because `...request` is several times slower. */
-  #mint(caughtUp: boolean): Mint {
+  #createVersion(caughtUp: boolean): VersionRequest {
     const { request, ticket, place: { partition, epoch } } = this;
     const { key, value, crc32c, context, requestId, deadline, trace } = request;
     const { replace, ttlMs, expiresMs, contentType, ageMs, adds } = request;
@@ -191,7 +191,7 @@ export class PutUnderWay {
   }
 
   /** Called when this node's store has created the version, or has refused to. */
-  onMinted(answer: MintAnswer): void {
+  onCreated(answer: VersionAnswer): void {
     const phase = this.#phase;
     if (phase.name !== "creating" || phase.work.coordinator !== this.nodes.self) return;
     if (answer.ok || !answer.definite) this.#inDoubt = true;

@@ -1,11 +1,11 @@
 import { createRing } from "../ring_manager/ring.ts";
 import { decodeSeen } from "../objects/context.ts";
-import { mint } from "../objects/object.ts";
+import { createVersion } from "../objects/object.ts";
 import { decodeObject, encodeObject } from "../objects/codec.ts";
 import { crc32c } from "../runtime/crc32c.ts";
 import { encodeUtf8 } from "../runtime/bytes.ts";
 import { assert, assertEquals } from "../runtime/testing/assert.ts";
-import type { Mint, ReplicaRead, ReplicaWrite } from "../replica_store/protocol.ts";
+import type { ReplicaRead, ReplicaWrite, VersionRequest } from "../replica_store/protocol.ts";
 import type { EncodedObject, NodeId } from "../objects/ids.ts";
 import { COORDINATOR_CORE } from "./core.ts";
 import type { Nodes } from "./nodes.ts";
@@ -33,7 +33,7 @@ function begin(
 ) {
   const said: string[] = [];
   const stored: EncodedObject[] = [];
-  const minted: Mint[] = [];
+  const created: VersionRequest[] = [];
   const forwarded: PutRequest[] = [];
   const lost = new Set(away);
   const world = {
@@ -83,10 +83,10 @@ function begin(
       fastest: ([first]: readonly NodeId[]) => first,
       observe: (_: NodeId, elapsedMs: number) => void world.observed.push(elapsedMs),
     },
-    create(mint: Mint, target: NodeId | null) {
-      minted.push(mint);
+    create(createVersion: VersionRequest, target: NodeId | null) {
+      created.push(createVersion);
       const whom = target === null ? "" : ` for ${target.slice(0, 2)}`;
-      return said.push(`mint${whom}${mint.caughtUp ? ", caught up" : ""}`) > 0;
+      return said.push(`createVersion${whom}${createVersion.caughtUp ? ", caught up" : ""}`) > 0;
     },
     read: (replica: NodeId, { withoutValues: isShort }: ReplicaRead) =>
       said.push(`${isShort ? "ask" : "read"} ${replica.slice(0, 2)}`) > 0,
@@ -116,16 +116,16 @@ function begin(
   const terms = { needed: more.w ?? 1, r, sloppy: more.sloppy ?? false };
   const put = new PutUnderWay(request, terms, 1, coordinator);
   put.start();
-  return { put, said, stored, minted, forwarded, world };
+  return { put, said, stored, created, forwarded, world };
 }
 
 function object(text: string, counter = 1): EncodedObject {
   const value = encodeUtf8(text);
   const dot = { actor: ACTOR, counter };
   const write = { context: [], value, crc32c: crc32c(value), requestId: REQUEST, wallMs: 1, dot };
-  const minted = mint(null, write);
-  assert(minted.ok);
-  return encodeObject(minted.object);
+  const created = createVersion(null, write);
+  assert(created.ok);
+  return encodeObject(created.object);
 }
 
 const BEHIND = { ok: false, code: "behind", message: "", definite: true } as const;
@@ -134,48 +134,48 @@ Deno.test("put: if the store refuses a write, the error says whether the write m
   for (const definite of [true, false]) {
     const message = "the local store takes no writes";
     const { put, world } = begin([SELF]);
-    put.onMinted({ ok: false, code: "unavailable", message, definite });
+    put.onCreated({ ok: false, code: "unavailable", message, definite });
     assertEquals(world.outcome, { ok: false, code: "unavailable", message, definite });
   }
 });
 
 Deno.test("put: if the client has seen writes that a replica lacks, the replica fetches them before it creates a version", () => {
   const { put, said, stored } = begin([SELF, ...OTHERS]);
-  put.onMinted(BEHIND);
-  assertEquals(said, ["mint", "read ab", "read cd", "read ef"]);
+  put.onCreated(BEHIND);
+  assertEquals(said, ["createVersion", "read ab", "read cd", "read ef"]);
   for (const replica of ALL.slice(0, 2)) put.onReplicaRead(replica, { ok: true, object: null });
   put.onReplicaRead(OTHERS[1]!, { ok: true, object: object("seen") });
-  assertEquals(said.slice(4), ["write ab, no answer wanted", "mint, caught up"]);
+  assertEquals(said.slice(4), ["write ab, no answer wanted", "createVersion, caught up"]);
   assertEquals(decodeObject(stored[0]!), decodeObject(object("seen")));
 });
 
 Deno.test("put: a replica that fetches missing writes does not wait for slow or disconnected replicas", () => {
   const { put, said, world } = begin([SELF, ...OTHERS]);
-  put.onMinted(BEHIND);
+  put.onCreated(BEHIND);
   put.onPeerLost(OTHERS[0]!);
   world.now = 50;
   put.onSweep(world.now);
   assertEquals(said.slice(4), []);
   world.now = 150;
   put.onSweep(world.now);
-  assertEquals(said.slice(4), ["mint, caught up"]);
+  assertEquals(said.slice(4), ["createVersion, caught up"]);
 });
 
 const ALL = [SELF, ...OTHERS];
 
 Deno.test("put: a write that replaces all values takes its context from the merged clocks of R replicas", () => {
-  const { put, said, minted } = begin(ALL, { replace: true, requestId: "56".repeat(16) });
+  const { put, said, created } = begin(ALL, { replace: true, requestId: "56".repeat(16) });
   assertEquals(said, ["ask ab", "ask cd"]);
   put.onReplicaRead(SELF, { ok: true, object: object("old", 1) });
-  assertEquals(minted, []);
+  assertEquals(created, []);
   put.onReplicaRead(OTHERS[0]!, { ok: true, object: object("younger", 4) });
-  assertEquals(said.slice(2), ["mint"]);
-  assertEquals(decodeSeen(minted[0]!.context!, KEY, CLUSTER)?.clock, [{ actor: ACTOR, counter: 4 }]);
+  assertEquals(said.slice(2), ["createVersion"]);
+  assertEquals(decodeSeen(created[0]!.context!, KEY, CLUSTER)?.clock, [{ actor: ACTOR, counter: 4 }]);
 });
 
 Deno.test("put: if this node is a key's only replica, it overwrites the key without reading it first", () => {
-  const { said, minted } = begin([SELF], { replace: true });
-  assertEquals([said, minted[0]?.replace], [["mint"], true]);
+  const { said, created } = begin([SELF], { replace: true });
+  assertEquals([said, created[0]?.replace], [["createVersion"], true]);
   assertEquals(begin([OTHERS[0]!], { replace: true }).said, ["ask cd"]);
   assertEquals(begin([SELF], { replace: true, again: true }).said, ["ask ab"]);
 });
@@ -189,24 +189,24 @@ Deno.test("put: a write that replaces all values reads its context before it is 
 });
 
 Deno.test("put: a repeated `set` creates no second version if a replica already has the first one (7050443)", () => {
-  const { put, said, forwarded, minted, world } = begin(OTHERS, { replace: true, requestId: REQUEST, w: 2 });
+  const { put, said, forwarded, created, world } = begin(OTHERS, { replace: true, requestId: REQUEST, w: 2 });
   for (const replica of OTHERS) put.onReplicaRead(replica, { ok: true, object: object("made before") });
   assertEquals(said.slice(2), ["read cd", "read ef"]);
   put.onReplicaRead(OTHERS[0]!, { ok: true, object: object("made before") });
   put.onReplicaRead(OTHERS[1]!, { ok: true, object: null }); // this owner has just returned with an older disk
   assertEquals(said.slice(4), ["write cd", "write ef"]);
   for (const replica of OTHERS) put.onReplicaWrote(replica, KEPT);
-  assertEquals([world.outcome?.ok, forwarded, minted], [true, [], []]);
+  assertEquals([world.outcome?.ok, forwarded, created], [true, [], []]);
 });
 
 Deno.test("put: a write that replaces all values has no context if the key has no value yet", () => {
-  const { put, minted } = begin(ALL, { replace: true });
+  const { put, created } = begin(ALL, { replace: true });
   for (const replica of ALL.slice(1)) put.onReplicaRead(replica, { ok: true, object: null });
-  assertEquals(minted.map(({ context }) => context), [null]);
+  assertEquals(created.map(({ context }) => context), [null]);
 });
 
 Deno.test("put: if another coordinator has already created the version, it is fetched and replicated, not created again", () => {
-  const { put, said, stored, minted, world } = begin(ALL, { again: true, requestId: REQUEST, w: 2 });
+  const { put, said, stored, created, world } = begin(ALL, { again: true, requestId: REQUEST, w: 2 });
   put.onReplicaRead(SELF, { ok: true, object: null });
   const asked = put.ticket;
   put.onReplicaRead(OTHERS[0]!, { ok: true, object: object("written before") });
@@ -222,11 +222,11 @@ Deno.test("put: if another coordinator has already created the version, it is fe
   put.onReplicaWrote(OTHERS[1]!, KEPT);
   assert(world.outcome?.ok);
   const seen = decodeSeen(world.outcome.context, KEY, CLUSTER)?.clock;
-  assertEquals([seen, minted], [[{ actor: ACTOR, counter: 1 }], []]);
+  assertEquals([seen, created], [[{ actor: ACTOR, counter: 1 }], []]);
 });
 
 Deno.test("put: no second version is created if the only replica that has the first one is disconnected", () => {
-  const { put, said, minted, world } = begin(ALL, { again: true, requestId: REQUEST });
+  const { put, said, created, world } = begin(ALL, { again: true, requestId: REQUEST });
   put.onReplicaRead(SELF, { ok: true, object: null });
   put.onReplicaRead(OTHERS[0]!, { ok: true, object: object("written before") });
   for (const replica of [SELF, OTHERS[1]!]) put.onReplicaRead(replica, { ok: true, object: null });
@@ -244,7 +244,7 @@ Deno.test("put: no second version is created if the only replica that has the fi
     answered: 2,
     needed: 2,
   });
-  assertEquals(minted, []);
+  assertEquals(created, []);
 });
 
 Deno.test("put: if one replica already has the write, the write continues although all other replicas are disconnected", () => {
@@ -259,7 +259,7 @@ Deno.test("put: if one replica already has the write, the write continues althou
 Deno.test("put: if no replica knows a repeated write, a version is created", () => {
   const { put, said } = begin(ALL, { again: true, requestId: "56".repeat(16) });
   for (const replica of OTHERS) put.onReplicaRead(replica, { ok: true, object: object("another one") });
-  assertEquals(said.slice(3), ["mint"]);
+  assertEquals(said.slice(3), ["createVersion"]);
 });
 
 Deno.test("put: a write that replaces all values fails and changes nothing if fewer than R replicas can be read", () => {
@@ -279,9 +279,9 @@ Deno.test("put: a write that replaces all values fails and changes nothing if fe
 Deno.test("put: if W is 2, a node that reaches no other replica creates no version", () => {
   const strict = begin(ALL, { w: 2 }, OTHERS);
   assertEquals(strict.said, ["ask ab", "ask cd", "ask ef"]);
-  assertEquals(strict.minted, []);
+  assertEquals(strict.created, []);
   assertEquals(strict.world.outcome?.ok === false && strict.world.outcome.definite, true);
-  assertEquals(begin(ALL, { w: 1 }, OTHERS).said, ["mint"]);
+  assertEquals(begin(ALL, { w: 1 }, OTHERS).said, ["createVersion"]);
 });
 
 const NEW = "f0".repeat(16);
@@ -289,14 +289,14 @@ const KEPT = { ok: true } as const;
 
 /** The local store creates the version. */
 function made(put: PutUnderWay): void {
-  put.onMinted({ ok: true, object: object("v"), stamp: 0, seen: { clock: [] } });
+  put.onCreated({ ok: true, object: object("v"), stamp: 0, seen: { clock: [] } });
 }
 
 Deno.test("put: while a partition moves, W of the old and W of the new owners must acknowledge a write", () => {
   const moving = { others: [...OTHERS, NEW] };
   const { put, said, world } = begin(ALL, { w: 2 }, [], moving);
   made(put);
-  assertEquals(said, ["mint", "write cd", "write ef", "write f0"]);
+  assertEquals(said, ["createVersion", "write cd", "write ef", "write f0"]);
   put.onReplicaWrote(SELF, KEPT);
   put.onReplicaWrote(OTHERS[0]!, KEPT);
   assertEquals(world.outcome, null, "only one of the new owners has the write");
@@ -308,7 +308,7 @@ Deno.test("put: if the version is created only after the request has failed, it 
   const { put, said } = begin(ALL);
   put.expire();
   made(put);
-  assertEquals(said, ["mint"]);
+  assertEquals(said, ["createVersion"]);
 });
 
 Deno.test("put: a write is acknowledged when W replicas have it, and not before", () => {
@@ -325,11 +325,11 @@ Deno.test("put: a stand-in keeps the write for a replica that is down or refuses
   const isDown = (node: NodeId) => node === OTHERS[1];
   const away = begin(ALL, { w: 2 }, [], { isDown, standIns: [NEW] });
   made(away.put);
-  assertEquals(away.said, ["mint", "write cd", "write ef", "hint f0 for ef"]);
+  assertEquals(away.said, ["createVersion", "write cd", "write ef", "hint f0 for ef"]);
   const full = begin(ALL, { w: 2 }, [], { standIns: [NEW] });
   made(full.put);
   full.put.onReplicaWrote(OTHERS[0]!, { ok: false, code: "unavailable", definite: true });
-  assertEquals(full.said, ["mint", "write cd", "write ef", "hint f0 for cd"]);
+  assertEquals(full.said, ["createVersion", "write cd", "write ef", "hint f0 for cd"]);
 });
 
 Deno.test("put: the next coordinator is told that the one before it may already have created the version", () => {
@@ -351,7 +351,7 @@ Deno.test("put: the next coordinator is told that the one before it may already 
     assertEquals(world.outcome, { ...unavailable, definite: false }, `${what}: the first may have made it`);
   }
   const here = begin(ALL);
-  here.put.onMinted({ ...unavailable, definite: false });
+  here.put.onCreated({ ...unavailable, definite: false });
   assertEquals(here.forwarded.map(({ again }) => again), [true], "this node may have made it");
   const { put, forwarded, world } = begin(OTHERS);
   put.onForwarded(OTHERS[0]!, { ...unavailable, definite: true });
@@ -368,11 +368,11 @@ const onlyOthersAreDown = { isDown: (node: NodeId) => OTHERS.includes(node) };
 
 Deno.test("put: a node that does not own the key creates a version only if the write is sloppy and all owners are down", () => {
   const known = { ...onlyOthersAreDown, standIns: [SELF] };
-  assertEquals(begin(OTHERS, { sloppy: true }, [], known).said, ["mint for cd"]);
+  assertEquals(begin(OTHERS, { sloppy: true }, [], known).said, ["createVersion for cd"]);
   assertEquals(begin(OTHERS, { sloppy: true }, [], { ...known, others: [NEW] }).said, []);
   assertEquals(begin(OTHERS, {}, [], known).said, []);
   const forwarded = { sloppy: true, forwarded: true };
-  assertEquals(begin(OTHERS, { ...forwarded, fallback: true }, [], known).said, ["mint for cd"]);
+  assertEquals(begin(OTHERS, { ...forwarded, asStandIn: true }, [], known).said, ["createVersion for cd"]);
   assertEquals(begin(OTHERS, forwarded, [], known).said, []);
 });
 
@@ -397,7 +397,7 @@ Deno.test("put: once this node has forwarded a write, a version that its own sto
   put.onSweep(world.now);
   assertEquals(forwarded.length, 1);
   made(put);
-  assertEquals(said, ["mint"]);
+  assertEquals(said, ["createVersion"]);
 });
 
 Deno.test("put: another coordinator is tried after 400 ms without an answer, or after 150 ms without any message", () => {
@@ -472,11 +472,11 @@ Deno.test("put: every reason for which the store refuses a write has an error co
   } as const;
   for (const [code, told] of Object.entries(codes)) {
     const { put, world } = begin([SELF]);
-    put.onMinted({ ok: false, code: code as keyof typeof codes, message: "", definite: true });
+    put.onCreated({ ok: false, code: code as keyof typeof codes, message: "", definite: true });
     assertEquals(world.outcome, { ok: false, code: told, message: "", definite: true });
   }
   const { put, forwarded, world } = begin(ALL);
-  put.onMinted({ ok: false, code: "wrong-epoch", message: "", definite: true });
+  put.onCreated({ ok: false, code: "wrong-epoch", message: "", definite: true });
   put.onSweep(world.now = 5_000);
   assertEquals(
     [put.outdated, world.outcome, forwarded.length],
@@ -486,9 +486,9 @@ Deno.test("put: every reason for which the store refuses a write has an error co
 });
 
 Deno.test("put: if a write has no context, its retry does not take one from the replicas either", () => {
-  const { put, minted } = begin(ALL, { again: true, requestId: "56".repeat(16) });
+  const { put, created } = begin(ALL, { again: true, requestId: "56".repeat(16) });
   for (const replica of ALL.slice(1)) put.onReplicaRead(replica, { ok: true, object: object("old") });
-  assertEquals(minted.map(({ context }) => context), [null]);
+  assertEquals(created.map(({ context }) => context), [null]);
 });
 
 Deno.test("put: a write that replaces all values asks silent replicas for their clocks for one second, then fails", () => {
@@ -506,25 +506,25 @@ Deno.test("put: a node that fetches missing writes also reads hints if a replica
   const isDown = (node: NodeId) => node === OTHERS[1];
   const readBy = (known: Known) => {
     const { put, said } = begin(ALL, { sloppy: true }, [], { hintHolders: [NEW], ...known });
-    put.onMinted(BEHIND);
+    put.onCreated(BEHIND);
     return said.slice(2);
   };
   assertEquals(readBy({}), ["read cd", "read ef"]);
   assertEquals(readBy({ isDown }), ["read cd", "read ef", "read hints of f0"]);
   const known = { ...onlyOthersAreDown, standIns: [SELF, NEW], hintHolders: [NEW] };
   const { put, said } = begin(OTHERS, { sloppy: true }, [], known);
-  put.onMinted(BEHIND);
-  assertEquals(said, ["mint for cd", "read cd", "read hints of f0", "read ef"]);
+  put.onCreated(BEHIND);
+  assertEquals(said, ["createVersion for cd", "read cd", "read hints of f0", "read ef"]);
   for (const node of [...OTHERS, NEW]) put.onReplicaRead(node, { ok: true, object: object("seen") });
-  assertEquals(said.slice(4), ["hint ab for cd", "mint for cd, caught up"]);
+  assertEquals(said.slice(4), ["hint ab for cd", "createVersion for cd, caught up"]);
 });
 
 Deno.test("put: if W is 2, a replica that lacks writes creates no version until another replica has answered", () => {
   const after = (w: number, answer: (put: PutUnderWay) => void, replicas = ALL) => {
     const { put, said, forwarded } = begin(replicas, { w });
-    put.onMinted(BEHIND);
+    put.onCreated(BEHIND);
     answer(put);
-    return { isMade: said.includes("mint, caught up"), isSentOn: forwarded.length > 0 };
+    return { isMade: said.includes("createVersion, caught up"), isSentOn: forwarded.length > 0 };
   };
   const lose = (put: PutUnderWay) => {
     OTHERS.forEach((node) => put.onPeerLost(node));
@@ -543,7 +543,7 @@ Deno.test("put: if this node's store fails after missing writes were fetched, th
     read: () => false,
     create: ({ caughtUp }) => !caughtUp,
   });
-  put.onMinted(BEHIND);
+  put.onCreated(BEHIND);
   assertEquals([said, forwarded.length], [[], 1]);
 });
 
@@ -552,7 +552,7 @@ Deno.test("put: if this node's store fails after missing writes were fetched, th
 Deno.test("put: a version is sent to every replica except this node, whatever the order of the owners", () => {
   const { put, said } = begin([OTHERS[0]!, SELF, OTHERS[1]!]);
   made(put);
-  assertEquals(said, ["mint", "write cd", "write ef"]);
+  assertEquals(said, ["createVersion", "write cd", "write ef"]);
 });
 
 Deno.test("put: each replica that is down gets a healthy stand-in of its own", () => {
@@ -574,7 +574,7 @@ Deno.test("put: the acknowledgement of a stand-in counts for the replica that it
   const known = { ...onlyOthersAreDown, standIns: [SELF] };
   const { put, said, world } = begin(OTHERS, { sloppy: true }, [], known);
   made(put);
-  assertEquals([said, world.outcome], [["mint for cd", "write cd", "write ef"], null]);
+  assertEquals([said, world.outcome], [["createVersion for cd", "write cd", "write ef"], null]);
   put.onReplicaWrote(SELF, KEPT);
   assertEquals([world.outcome?.ok, world.counts.sloppyPuts], [true, 1]);
 });
@@ -607,7 +607,7 @@ Deno.test("put: silent replicas and stand-ins are sent the write again, then a n
     standIns: [NEW, NEWER, "f2"],
   });
   made(put);
-  const first = ["mint", "write cd", "write ef", "hint f0 for cd", "hint f1 for ef"];
+  const first = ["createVersion", "write cd", "write ef", "hint f0 for cd", "hint f1 for ef"];
   put.onSweep(world.now = 240);
   assertEquals(said, first);
   put.onSweep(world.now = 260);
@@ -663,7 +663,7 @@ Deno.test("put: a request that has failed ignores later answers", () => {
 
 Deno.test("put: if W is 2, a node that lacks writes waits longer for other replicas before it forwards the write", () => {
   const { put, forwarded, world } = begin(ALL, { w: 2 });
-  put.onMinted(BEHIND);
+  put.onCreated(BEHIND);
   put.onReplicaRead(SELF, { ok: true, object: null });
   put.onSweep(world.now = LOST_MS - 1);
   assertEquals(forwarded.length, 0);

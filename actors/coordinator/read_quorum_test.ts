@@ -3,7 +3,7 @@ import { assert, assertEquals, assertStrictEquals, assertThrows } from "../runti
 import { encodeUtf8, toHex } from "../runtime/bytes.ts";
 import { crc32c } from "../runtime/crc32c.ts";
 import { type Clock, EMPTY_CLOCK } from "../objects/clock.ts";
-import { mint, type StoredObject } from "../objects/object.ts";
+import { createVersion, type StoredObject } from "../objects/object.ts";
 import { includes, merge } from "../objects/merge.ts";
 import { decodeObject, encodeObject } from "../objects/codec.ts";
 import { CORE, type Step, steps, stepsWithRetries, World } from "../replica_store/testing/history.ts";
@@ -225,17 +225,17 @@ Deno.test("read quorum: planted bugs are detected: repairs omit incomplete repli
 
 // --- examples ---------------------------------------------------------------------------------------------
 
-function minted(local: StoredObject | null, text: string, counter: number, context: Clock = EMPTY_CLOCK) {
+function created(local: StoredObject | null, text: string, counter: number, context: Clock = EMPTY_CLOCK) {
   const value = encodeUtf8(text);
   const requestId = counter.toString(16).padStart(32, "0");
   const dot = { actor: "a".repeat(32), counter };
-  const outcome = mint(local, { context, value, crc32c: crc32c(value), requestId, wallMs: 0, dot });
+  const outcome = createVersion(local, { context, value, crc32c: crc32c(value), requestId, wallMs: 0, dot });
   assert(outcome.ok);
   return outcome.object;
 }
 
-const v1 = minted(null, "v1", 1);
-const v2 = minted(v1, "v2", 2, v1.clock);
+const v1 = created(null, "v1", 1);
+const v2 = created(v1, "v2", 2, v1.clock);
 const ok = (object: StoredObject | null): ReadAnswer => answerOf(object, "ok");
 
 Deno.test("read quorum: with R = 2, if the replicas return v2, v1 and nothing, the read returns v2, although no two answers agree", () => {
@@ -285,7 +285,7 @@ Deno.test("read quorum: if one replica has all writes, the others are repaired w
 });
 
 Deno.test("read quorum: with two concurrent writes, only the replica that missed one is repaired", () => {
-  const both = minted(v1, "w", 2);
+  const both = created(v1, "w", 2);
   const quorum = new ReadQuorum({ needed: 2, replicas: ["a", "b", "c"] });
   for (const replica of ["a", "b"]) quorum.add(replica, ok(both));
   quorum.add("c", ok(v1));
@@ -328,7 +328,7 @@ Deno.test("stand-ins: a read uses a hint only if the remaining replicas cannot g
 function stored(): Uint8Array {
   const value = encodeUtf8("v");
   const dot = { actor: "12".repeat(16), counter: 1 };
-  const minted = mint(null, {
+  const created = createVersion(null, {
     context: EMPTY_CLOCK,
     value,
     crc32c: crc32c(value),
@@ -336,6 +336,6 @@ function stored(): Uint8Array {
     wallMs: 1,
     dot,
   });
-  assert(minted.ok);
-  return encodeObject(minted.object);
+  assert(created.ok);
+  return encodeObject(created.object);
 }

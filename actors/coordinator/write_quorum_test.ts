@@ -3,7 +3,7 @@ import { assert, assertEquals, assertThrows } from "../runtime/testing/assert.ts
 import { encodeUtf8 } from "../runtime/bytes.ts";
 import { crc32c } from "../runtime/crc32c.ts";
 import { EMPTY_CLOCK } from "../objects/clock.ts";
-import { mint } from "../objects/object.ts";
+import { createVersion } from "../objects/object.ts";
 import { encodeObject } from "../objects/codec.ts";
 import type { WriteAnswer, WriteRefusal } from "../replica_store/protocol.ts";
 import { type QuorumOptions, ReadQuorum } from "./read_quorum.ts";
@@ -58,7 +58,7 @@ function acknowledgedIsRead(make: Make) {
     const value = encodeUtf8("bar");
     const dot = { actor: "a".repeat(32), counter: 1 };
     const requestId = "1".repeat(32);
-    const outcome = mint(null, {
+    const outcome = createVersion(null, {
       context: EMPTY_CLOCK,
       value,
       crc32c: crc32c(value),

@@ -7,7 +7,7 @@ import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
 import type { Handlers } from "../runtime/messages.ts";
 import type { CoordinatorProtocol } from "../coordinator/protocol.ts";
 import type { HandoffProtocol } from "../handoff/protocol.ts";
-import type { ProcessLife } from "../node/lives.ts";
+import type { ProcessStart } from "../node/starts.ts";
 import type { NodeId } from "../objects/ids.ts";
 import type { Collection } from "../replica_store/collection.ts";
 import type { RingManagerProtocol } from "../ring_manager/protocol.ts";
@@ -34,16 +34,16 @@ export const GOSSIPER_CORE = {
 
 export type GossiperCore = typeof GOSSIPER_CORE;
 
-export interface GossiperOptions extends ProcessLife {
+export interface GossiperOptions extends ProcessStart {
   readonly node: NodeId;
   /** How many members get a message in each gossip round, and the milliseconds between two rounds. */
   readonly heartbeat: { readonly fanout: number; readonly intervalMs: number };
-  readonly onLife: (node: NodeId, life: ProcessLife) => void;
+  readonly onLife: (node: NodeId, life: ProcessStart) => void;
   /**
    * Called when gossip reports another process with this node's id and the same or a higher start number. Probably an
    * older copy of the disk was put back. The node must then raise its start number, and tell the gossiper (`outlive`).
    */
-  readonly onForgotten: (life: ProcessLife) => void;
+  readonly onForgotten: (life: ProcessStart) => void;
   readonly addresses: Addresses;
   readonly collection: Collection;
   readonly clocks: ClusterClock;
@@ -140,7 +140,7 @@ class Gossiper {
   #compareRings(node: NodeId, { digest }: Gossip): void {
     const own = ringDigest(this.ring);
     if (this.options.core.isBehind(digest, own)) {
-      this.context.ref<RingManagerProtocol>("ring_manager").tell("teach", { node });
+      this.context.ref<RingManagerProtocol>("ring_manager").tell("sendRing", { node });
     } else if (digest.epoch === own.epoch && digest.checksum !== own.checksum) {
       this.context.log.error(TWO_RINGS, { peer: node, epoch: own.epoch });
     }

@@ -11,7 +11,7 @@ import type { ActorSpec } from "../runtime/mod.ts";
 import { assert, assertEquals } from "../runtime/testing/assert.ts";
 import { oneForOne, stage } from "../runtime/testing/stage.ts";
 import { decodeGossip, encodeGossip } from "./gossip_codec.ts";
-import type { ProcessLife } from "../node/lives.ts";
+import type { ProcessStart } from "../node/starts.ts";
 import { gossiper, GOSSIPER_CORE } from "./gossiper.ts";
 import type { GossiperProtocol } from "./protocol.ts";
 import type { Gossip, Liveness, Rumour } from "./rumour.ts";
@@ -32,7 +32,7 @@ const ROUND_MS = 1_000;
 const BOOT = "0b".repeat(8);
 const SAID = { announced: 3, closed: 2, sealed: 1, isSure: true };
 
-type Manager = { current: [unknown, { ring: Ring }]; teach: [{ node: NodeId }, void] };
+type Manager = { current: [unknown, { ring: Ring }]; sendRing: [{ node: NodeId }, void] };
 type Coordinator = {
   liveness: [{ node: NodeId; liveness: Liveness }, void];
   peerLost: [{ node: NodeId }, void];
@@ -56,7 +56,10 @@ async function begin(ring = RING) {
   const short = (node: NodeId) => node.slice(0, 2);
   const manager: ActorSpec<Manager> = {
     name: "ring_manager",
-    start: () => ({ current: () => ({ ring }), teach: ({ node }) => void told.push(`teach ${short(node)}`) }),
+    start: () => ({
+      current: () => ({ ring }),
+      sendRing: ({ node }) => void told.push(`sendRing ${short(node)}`),
+    }),
   };
   const coordinator: ActorSpec<Coordinator> = {
     name: "coordinator",
@@ -70,7 +73,7 @@ async function begin(ring = RING) {
     start: () => ({ round: () => void told.push("deliver hints") }),
   };
   const note = (what: string) => (node: NodeId) => void told.push(`${what} ${short(node)}`);
-  const life = ({ life }: ProcessLife) => `life ${life}`;
+  const life = ({ life }: ProcessStart) => `life ${life}`;
   const actor = gossiper({
     node: SELF,
     life: 2,
@@ -209,10 +212,10 @@ Deno.test("gossiper: it sends the ring to members with an older ring, and logs a
   const own = ringDigest(RING);
   const compare = async (digest: typeof own) => {
     await hear(B, message({ digest, rumours: [] }));
-    return told().filter((line) => line.startsWith("teach"));
+    return told().filter((line) => line.startsWith("sendRing"));
   };
   const errors = () => lines.filter((line) => line.startsWith("error two rings have the same epoch")).length;
-  assertEquals(await compare({ ...own, epoch: own.epoch - 1 }), ["teach b2"]);
+  assertEquals(await compare({ ...own, epoch: own.epoch - 1 }), ["sendRing b2"]);
   assertEquals(await compare(own), []);
   assertEquals(await compare({ epoch: own.epoch + 1, checksum: own.checksum + 1 }), []);
   assertEquals(errors(), 0);

@@ -28,7 +28,7 @@
  * alive. So silence is measured in attended time: a long gap between two calls counts as one round.
  */
 
-import type { ProcessLife } from "../node/lives.ts";
+import type { ProcessStart } from "../node/starts.ts";
 import type { NodeId } from "../objects/ids.ts";
 import type { RingDigest } from "../ring_manager/ring_codec.ts";
 import type { Random } from "../runtime/environment.ts";
@@ -102,7 +102,7 @@ export class Membership {
   }
 
   /** The latest other process that has used this node's id. Null if this process has a higher start number. */
-  get laterLife(): ProcessLife | null {
+  get laterLife(): ProcessStart | null {
     const [latest] = [...this.#outlived].sort(([, a], [, b]) => b - a);
     return latest && latest[1] >= this.#self.life ? { bootId: latest[0], life: latest[1] } : null;
   }

@@ -24,7 +24,7 @@ import { decodeSeen } from "../objects/context.ts";
 import { newActorId } from "../objects/dots.ts";
 import type { EncodedObject, NodeId } from "../objects/ids.ts";
 import { merge } from "../objects/merge.ts";
-import { mint, type StoredObject, verifyValues } from "../objects/object.ts";
+import { createVersion, type StoredObject, verifyValues } from "../objects/object.ts";
 import { isStale } from "../replica_store/collection.ts";
 import type { Waiter } from "../replica_store/commit_groups.ts";
 import { ObjectStore } from "../replica_store/object_store.ts";
@@ -39,10 +39,18 @@ import type { Handlers } from "../runtime/messages.ts";
 import { encodeHint, type HintRecord } from "./hint_record.ts";
 import { hasRoom } from "./hint_tally.ts";
 import { KeptHints, UNREADABLE } from "./kept_hints.ts";
-import type { HintedMint, HintStoreProtocol, HintStoreStatus, Keep } from "./protocol.ts";
+import type { HintedVersionRequest, HintStoreProtocol, HintStoreStatus, Keep } from "./protocol.ts";
 
 /** The functions that make the hint store's decisions. A test can replace one of them to simulate a bug. */
-export const HINT_STORE_CORE = { mint, verifyValues, decodeSeen, newActorId, hasRoom, mustRenew, isStale };
+export const HINT_STORE_CORE = {
+  createVersion,
+  verifyValues,
+  decodeSeen,
+  newActorId,
+  hasRoom,
+  mustRenew,
+  isStale,
+};
 
 /** Whether the store needs a new id in version vectors after losing a hint: only if the old id named any version. */
 function mustRenew(issued: number): boolean {
@@ -117,7 +125,7 @@ class HintStore {
     return {
       keep: (body) => this.#onKeep(tracer.follow("keep a hint", body)),
       read: (body) => this.#onRead(tracer.follow("read hints", body)),
-      mint: (body) => this.#onMint(tracer.follow("create the version as a hint", body)),
+      createVersion: (body) => this.#onCreateVersion(tracer.follow("create the version as a hint", body)),
       count: () => this.onCount(),
       targets: async () => {
         await this.#hints.catchUp();
@@ -194,7 +202,7 @@ class HintStore {
   #misplaced({ epoch, from }: ReplicaRequest): { code: "wrong-epoch"; epoch: number } | null {
     if (epoch >= this.#ring.epoch) return null;
     if (from !== this.options.node) {
-      this.context.ref<RingManagerProtocol>("ring_manager").tell("teach", { node: from });
+      this.context.ref<RingManagerProtocol>("ring_manager").tell("sendRing", { node: from });
     }
     return { code: "wrong-epoch", epoch: this.#ring.epoch };
   }
@@ -308,7 +316,7 @@ class HintStore {
     this.#objects.answerRead(read, { ok: true, object, stamp: found?.stamp ?? announced });
   }
 
-  async #onMint(body: HintedMint): Promise<void> {
+  async #onCreateVersion(body: HintedVersionRequest): Promise<void> {
     const { target } = body;
     // The new version is marked with a round of tombstone collection (`stamp`): the earliest of all merged hints.
     let stamp = this.options.collection.announced;

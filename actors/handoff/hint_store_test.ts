@@ -2,7 +2,7 @@ import { type Engine, EngineError } from "../../storage/engine.ts";
 import { openMemoryEngine } from "../../storage/memory/engine.ts";
 import { withChanges } from "../../storage/testing/with_changes.ts";
 import { Collection, type CollectionOptions, NO_EPOCHS } from "../replica_store/collection.ts";
-import type { MintAnswer, ReadAnswer, ReplicaRead, WriteAnswer } from "../replica_store/protocol.ts";
+import type { ReadAnswer, ReplicaRead, VersionAnswer, WriteAnswer } from "../replica_store/protocol.ts";
 import type { EncodedObject, NodeId } from "../objects/ids.ts";
 import { decodeObject } from "../objects/codec.ts";
 import { objectOf } from "../repair/testing/side.ts";
@@ -30,9 +30,9 @@ type Ears = {
   stored: [{ tickets: readonly number[] }, void];
   replicaWrote: [{ answer: WriteAnswer }, void];
   replicaRead: [{ answer: ReadAnswer }, void];
-  minted: [{ answer: MintAnswer }, void];
+  created: [{ answer: VersionAnswer }, void];
 };
-type RingManager = { teach: [{ node: NodeId }, void] };
+type RingManager = { sendRing: [{ node: NodeId }, void] };
 
 /** An engine in memory. */
 function newEngine(): Promise<Engine> {
@@ -76,12 +76,13 @@ async function begin(more: Partial<HintStoreOptions> = {}) {
       stored: ({ tickets }) => void heard.push(...tickets.map(() => "ok")),
       replicaWrote: ({ answer }) => void heard.push(answer.ok ? "ok" : answer.code),
       replicaRead: ({ answer }) => void read.push(answer),
-      minted: ({ answer }) => void heard.push(answer.ok ? `minted, as old as ${answer.stamp}` : answer.code),
+      created: ({ answer }) =>
+        void heard.push(answer.ok ? `created, as old as ${answer.stamp}` : answer.code),
     }),
   };
   const manager: ActorSpec<RingManager> = {
     name: "ring_manager",
-    start: () => ({ teach: ({ node }) => void taught.push(node) }),
+    start: () => ({ sendRing: ({ node }) => void taught.push(node) }),
   };
   const { system, clock, lines } = await stage(oneForOne(ears, manager, store), NODE);
   const ref = system.ref<HintStoreProtocol>("hint_store");
@@ -105,10 +106,10 @@ async function begin(more: Partial<HintStoreOptions> = {}) {
       const held = answer.object === null ? [] : decodeObject(answer.object).siblings;
       return { texts: held.map(({ value }) => decodeUtf8(value)).sort(), stamp: answer.stamp };
     },
-    mint(requestId: string) {
-      const value = encodeUtf8("minted here");
+    createVersion(requestId: string) {
+      const value = encodeUtf8("created here");
       const write = { value, crc32c: crc32c(value), context: null, requestId, deadline: 1e9 };
-      ref.tell("mint", { ...placed, ...write, ticket: 1, caughtUp: false });
+      ref.tell("createVersion", { ...placed, ...write, ticket: 1, caughtUp: false });
     },
     discard: (hints: readonly Hint[], isOutdated = false) =>
       void ref.tell("discard", { target: AWAY, hints, isOutdated }),
@@ -138,8 +139,8 @@ Deno.test("hint store: a hint that changes during its delivery is kept until the
 });
 
 Deno.test("hint store: after it has deleted versions that it created, it uses a new actor id in version vectors (kv679)", async () => {
-  const { mint, page, discard, describe, stop } = await begin();
-  mint("01".repeat(16));
+  const { createVersion, page, discard, describe, stop } = await begin();
+  createVersion("01".repeat(16));
   const { actorId } = await describe();
   discard(await page());
   assert((await describe()).actorId !== actorId);
@@ -211,12 +212,12 @@ Deno.test("hint store: a node returns no hints until another member has confirme
 
 Deno.test("hint store: a hint that is older than a collected tombstone is not returned, and a new one replaces it", async () => {
   let oldest = 0;
-  const { keep, mint, read, texts, describe, stop } = await begin(
+  const { keep, createVersion, read, texts, describe, stop } = await begin(
     deciding({ isStale: (stamp) => stamp < oldest }),
   );
   keep(objectOf(1, 1, "old"), 0);
-  mint("01".repeat(16));
-  assertEquals(await texts(), ["minted here", "old"]);
+  createVersion("01".repeat(16));
+  assertEquals(await texts(), ["created here", "old"]);
   const { actorId } = await describe();
   oldest = 1;
   assertEquals(await read(), { texts: [], stamp: 0 });
@@ -256,13 +257,13 @@ Deno.test("hint store: while the disk cannot be read, hints are neither returned
     if (isFull) throw new EngineError("full", "no descriptor is left");
     return engine.get(partition, key);
   };
-  const { heard, keep, mint, read, texts, stop } = await begin(on(withChanges(engine, { get })));
+  const { heard, keep, createVersion, read, texts, stop } = await begin(on(withChanges(engine, { get })));
   keep(objectOf(1, 1, "kept"), 0, { target: "12".repeat(16), ticket: 0 });
   keep(objectOf(1, 1, "kept"));
   assertEquals(await texts(), ["kept"]);
   isFull = true;
   keep(objectOf(2, 1, "later"));
-  mint("01".repeat(16));
+  createVersion("01".repeat(16));
   assertEquals([await read(), heard], ["unreadable", ["ok", "unreadable", "unreadable"]]);
   isFull = false;
   assertEquals(await read(), { texts: ["kept"], stamp: 0 });
@@ -289,7 +290,7 @@ Deno.test("hint store: after a start, it accepts new hints only when it has coun
 Deno.test("hint store: if it may have forgotten versions that it created, it uses a new actor id in version vectors", async () => {
   const names = ["1", "2", "3", "4", "5"].map((name) => name.padStart(32, "0"));
   const engine = await newEngine();
-  const { keep, mint, read, describe, lines, stop } = await begin({
+  const { keep, createVersion, read, describe, lines, stop } = await begin({
     ...deciding({ newActorId: () => names.shift()! }),
     ...on(engine),
   });
@@ -300,7 +301,7 @@ Deno.test("hint store: if it may have forgotten versions that it created, it use
     lines.some((line) => line.startsWith("error a clock has versions that this store never issued")),
     "another store uses the same actor id",
   );
-  mint("01".repeat(16));
+  createVersion("01".repeat(16));
   assertEquals((await describe()).count, 1);
   await engine.write([{ partition: engine.partitions()[0]!, key: KEY, record: Uint8Array.of(0) }]);
   assertEquals(await read(), { texts: [], stamp: 0 });
@@ -311,11 +312,13 @@ Deno.test("hint store: if it may have forgotten versions that it created, it use
 
 Deno.test("hint store: if the stored hint is too old to be merged, a new version of the key is created without the hint's history", async () => {
   let oldest = 0;
-  const { mint, page, describe, stop } = await begin(deciding({ isStale: (stamp) => stamp < oldest }));
-  mint("01".repeat(16));
+  const { createVersion, page, describe, stop } = await begin(
+    deciding({ isStale: (stamp) => stamp < oldest }),
+  );
+  createVersion("01".repeat(16));
   const { actorId } = await describe();
   oldest = 1;
-  mint("02".repeat(16));
+  createVersion("02".repeat(16));
   const [hint] = await page();
   const { clock, siblings } = decodeObject(hint!.object);
   assertEquals([siblings.length, clock.some(({ actor }) => actor === actorId)], [1, false]);
@@ -323,12 +326,12 @@ Deno.test("hint store: if the stored hint is too old to be merged, a new version
 });
 
 Deno.test("hint store: it takes a new actor id for version vectors only after it has deleted a version that it created itself", async () => {
-  const { keep, mint, page, discard, describe, stop } = await begin();
+  const { keep, createVersion, page, discard, describe, stop } = await begin();
   const { actorId } = await describe();
   keep(objectOf(1, 1));
   discard(await page());
   assertEquals((await describe()).actorId, actorId, "no version was created under this id");
-  mint("01".repeat(16));
+  createVersion("01".repeat(16));
   keep(objectOf(2, 1));
   discard([]);
   assertEquals((await describe()).actorId, actorId);
@@ -338,7 +341,7 @@ Deno.test("hint store: it takes a new actor id for version vectors only after it
 Deno.test("hint store: reads of outdated hints with other nodes' versions do not change its actor id in version vectors", async () => {
   let oldest = 0;
   const known = { ...NO_EPOCHS, announced: 1 };
-  const { keep, mint, read, describe, stop } = await begin({
+  const { keep, createVersion, read, describe, stop } = await begin({
     ...deciding({ isStale: (stamp) => stamp < oldest }),
     collection: collection({ known }),
   });
@@ -347,7 +350,7 @@ Deno.test("hint store: reads of outdated hints with other nodes' versions do not
   assertEquals(count, 1);
   oldest = 1;
   for (const requestId of ["01", "02", "03"]) {
-    mint(requestId.repeat(16));
+    createVersion(requestId.repeat(16));
     await read();
   }
   assertEquals((await describe()).actorId, actorId);
@@ -356,10 +359,14 @@ Deno.test("hint store: reads of outdated hints with other nodes' versions do not
 
 Deno.test("hint store: a new version that is merged into an older hint counts as old as that hint", async () => {
   const known = { ...NO_EPOCHS, announced: 9 };
-  const { heard, keep, mint, page, stop } = await begin({ collection: collection({ known }) });
+  const { heard, keep, createVersion, page, stop } = await begin({ collection: collection({ known }) });
   keep(objectOf(1, 1), 5);
-  mint("01".repeat(16));
-  assertEquals([(await page()).map(({ stamp }) => stamp), heard], [[5], ["ok", "minted, as old as 5", "ok"]]);
+  createVersion("01".repeat(16));
+  assertEquals([(await page()).map(({ stamp }) => stamp), heard], [[5], [
+    "ok",
+    "created, as old as 5",
+    "ok",
+  ]]);
   await stop();
 });
 
@@ -371,22 +378,22 @@ Deno.test("hint store: it creates no versions while its node leaves, or does not
     ["unavailable", { collection: isNew }],
   ];
   for (const [code, more] of refusals) {
-    const { heard, mint, texts, stop } = await begin(more);
-    mint("01".repeat(16));
+    const { heard, createVersion, texts, stop } = await begin(more);
+    createVersion("01".repeat(16));
     assertEquals([await texts(), heard], [[], [code]]);
     await stop();
   }
 });
 
 Deno.test("hint store: it handles its requests one after the other", async () => {
-  const { mint, texts, describe, stop } = await begin();
-  for (const id of ["01", "02"]) mint(id.repeat(16));
-  assertEquals([(await describe()).count, await texts()], [1, ["minted here", "minted here"]]);
+  const { createVersion, texts, describe, stop } = await begin();
+  for (const id of ["01", "02"]) createVersion(id.repeat(16));
+  assertEquals([(await describe()).count, await texts()], [1, ["created here", "created here"]]);
   await stop();
 });
 
 Deno.test("hint store: its running count of hints always equals the result of counting all hints again", async () => {
-  const { ref, keep, mint, describe, stop } = await begin();
+  const { ref, keep, createVersion, describe, stop } = await begin();
   const counted = async () => {
     const { count, bytes, targets } = await describe();
     return { count, bytes, targets };
@@ -394,7 +401,7 @@ Deno.test("hint store: its running count of hints always equals the result of co
   keep(objectOf(1, 1));
   keep(objectOf(2, 1, "a longer value"));
   keep(objectOf(1, 1), 0, { target: "12".repeat(16) });
-  mint("01".repeat(16));
+  createVersion("01".repeat(16));
   const known = await counted();
   ref.tell("count", {});
   assertEquals(await counted(), known);

@@ -1,6 +1,12 @@
 /** The messages of the hint store, which keeps hints, and of the handoff, which delivers them. */
 
-import type { Mint, PartitionEntry, ReplicaRead, ReplicaWrite, Stamped } from "../replica_store/protocol.ts";
+import type {
+  PartitionEntry,
+  ReplicaRead,
+  ReplicaWrite,
+  Stamped,
+  VersionRequest,
+} from "../replica_store/protocol.ts";
 import type { ActorId, NodeId } from "../objects/ids.ts";
 import { integer, nullable, type ProtocolOf, record, type Shaped } from "../runtime/shape.ts";
 
@@ -10,7 +16,7 @@ export interface Keep extends ReplicaWrite {
 }
 
 /** A client's write for which the hint store must create the version, because no owner can be reached. */
-export interface HintedMint extends Mint {
+export interface HintedVersionRequest extends VersionRequest {
   readonly target: NodeId;
 }
 
@@ -42,8 +48,8 @@ export type HintStoreProtocol = ProtocolOf<typeof HINT_STORE_MESSAGES> & {
   keep: [Keep, void];
   /** Read all hints for a key, merged into one object. Answered with `coordinator.replicaRead`. */
   read: [ReplicaRead, void];
-  /** Create a version as `replica_store.mint` does, but merge it with the hints for the key. Sent only by this node. */
-  mint: [HintedMint, void];
+  /** Create a version as the replica store does, but merge it with the hints for the key. Sent only by this node. */
+  createVersion: [HintedVersionRequest, void];
   /** Count the hints again. Sent by the store's own timer. */
   count: [Record<never, never>, void];
   targets: [Record<never, never>, readonly NodeId[]];

@@ -2,7 +2,7 @@ import fc from "fast-check";
 import { encodeObject } from "../objects/codec.ts";
 import type { EncodedObject } from "../objects/ids.ts";
 import { merge } from "../objects/merge.ts";
-import { mint, type StoredObject } from "../objects/object.ts";
+import { createVersion, type StoredObject } from "../objects/object.ts";
 import { compareBytes, equalBytes, toHex } from "../runtime/bytes.ts";
 import { crc32c } from "../runtime/crc32c.ts";
 import { assert, assertEquals } from "../runtime/testing/assert.ts";
@@ -57,7 +57,7 @@ Deno.test("listing: a merged page has every key that any replica has, and names 
 /** An object whose only version is a value, or a tombstone if `text` is null. */
 function objectOf(actor: string, text: string | null, over?: StoredObject): StoredObject {
   const value = text === null ? null : new TextEncoder().encode(text);
-  const outcome = mint(over ?? null, {
+  const outcome = createVersion(over ?? null, {
     context: over?.clock ?? [],
     value,
     crc32c: value === null ? 0 : crc32c(value),

@@ -2,8 +2,8 @@
  * Makes a backup of a node while the node serves.
  *
  * A restored backup lacks the writes that the node has acknowledged, and the votes that it has given, since the backup
- * was made. The other members notice that only if the node has started again since then (`lives.ts`). So the journal in
- * a backup says that the backup may be out of date. A node that starts with it does not vote. It fetches all its data
+ * was made. The other members notice that only if the node has started again since then (`starts.ts`). So the journal
+ * in a backup says that the backup may be out of date. A node that starts with it does not vote. It fetches all data
  * from the other members, and until then its answers do not count for reads.
  *
  * Files that no longer change are copied as hard links, which costs neither time nor space. For a backup on another

@@ -6,7 +6,7 @@ import { createRing, type Ring } from "../ring_manager/ring.ts";
 import { decodeUtf8, encodeUtf8, toHex } from "../runtime/bytes.ts";
 import type { Environment } from "../runtime/environment.ts";
 import { type NodeJournal, openNodeJournal } from "./node_journal.ts";
-import { forgetLives } from "./lives.ts";
+import { forgetLives } from "./starts.ts";
 import type { Settings } from "./options.ts";
 import { backupFacts, newClusterFacts, NO_TRUST, trustFacts } from "./trust.ts";
 

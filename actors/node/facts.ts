@@ -1,7 +1,7 @@
 /** The facts that a node tells other nodes and clients about itself. */
 
 import type { NodeId } from "../objects/ids.ts";
-import type { Introduction, ProcessLife } from "./lives.ts";
+import type { Introduction, ProcessStart } from "./starts.ts";
 
 /** A protocol version. */
 export interface Version {
@@ -30,7 +30,7 @@ export interface NodeFacts extends Facts {
   /** The newest protocol version that this node speaks. */
   readonly version: Version;
   /** Returns an earlier start of the other node that only this node remembers; null if there is none. */
-  lifeForgottenBy(theirs: Introduction): ProcessLife | null;
+  startForgottenBy(theirs: Introduction): ProcessStart | null;
   /** Whether this id belongs to a former member. Such a node can never be a member again. */
   isRemoved(id: NodeId): boolean;
   /** Whether this id is a member of this node's ring. */

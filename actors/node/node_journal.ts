@@ -32,7 +32,7 @@ import { asEngineError } from "../../storage/files.ts";
 import { recordBytes } from "../../storage/journal/format.ts";
 import { type Journal, openJournal } from "../../storage/journal/journal.ts";
 import type { JournalOptions, JournalRecord } from "../../storage/journal/options.ts";
-import type { ProcessLife } from "./lives.ts";
+import type { ProcessStart } from "./starts.ts";
 
 const FACT_RECORD = 1;
 const IDENTITY = "identity";
@@ -155,7 +155,7 @@ export class NodeJournal implements AsyncDisposable {
    * Called when another member knows a start of this node that is missing here, because this journal is an older copy.
    * Stores the values in `doubts`, and raises the start number above that of the missing start.
    */
-  async outlive({ life, bootId }: ProcessLife): Promise<void> {
+  async outlive({ life, bootId }: ProcessStart): Promise<void> {
     // Include values that are not durable yet, so that this call does not undo an earlier one.
     const newest = new Map([...this.facts, ...this.#pending]);
     const next = Math.max(decodeCount(newest.get(LIFE)), life + 1);

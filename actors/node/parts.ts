@@ -4,7 +4,7 @@ import { Access } from "../access/access.ts";
 import type { GossiperProtocol } from "../gossiper/protocol.ts";
 import { backUp, type BackupSource } from "./backup.ts";
 import { askedOf, loadVote, saveVote } from "./data_directory.ts";
-import type { ProcessLife } from "./lives.ts";
+import type { ProcessStart } from "./starts.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import type { Reserve } from "./reserve.ts";
 import type { Settings } from "./options.ts";
@@ -18,7 +18,7 @@ import type { Environment } from "../runtime/environment.ts";
 import { ActorSystem } from "../runtime/mod.ts";
 import { processFigures } from "../runtime/real/process.ts";
 import type { NODE_CORES } from "./cores.ts";
-import { depart, end, type Life, REMOVED } from "./life.ts";
+import { depart, end, type NodeState, REMOVED } from "./state.ts";
 import type { OperatorOptions } from "../operator/options.ts";
 import * as passwords from "../runtime/real/passwords.ts";
 import { Tracer } from "../runtime/tracing.ts";
@@ -42,14 +42,14 @@ export interface Materials {
   readonly budget: Budget;
   readonly collection: Collection;
   readonly access: Access;
-  readonly life: Life;
+  readonly state: NodeState;
   readonly tracer: Tracer;
   readonly system: ActorSystem;
 }
 
-/** The parts of a node that use the network. `net/doors.ts` provides them. */
+/** The parts of a node that use the network. `net/socket_actors.ts` provides them. */
 export interface Outside
-  extends Pick<NodeParts, "peers" | "doors">, Pick<OperatorOptions, "dashboard" | "others"> {
+  extends Pick<NodeParts, "peers" | "listeners">, Pick<OperatorOptions, "dashboard" | "others"> {
   /** Called with the duration of each client request, for the metrics. */
   onRequest(elapsedMs: number): void;
   status(): Pick<NodeStatus, "openHttp" | "traces">;
@@ -58,17 +58,17 @@ export interface Outside
 /** Reads a node's identity, ring and users from its journal, and creates the objects that its actors share. */
 export function materialsOf(
   prepared: Pick<Materials, "settings" | "env" | "isSimulated" | "cores" | "journal" | "reserve">,
-  life: Life,
+  state: NodeState,
   authority: () => string | null,
 ): Materials {
   const { env, journal } = prepared;
-  const { nodeId: node, bootId, address } = life.facts;
-  const members = () => life.ring.members.map(({ id }) => id);
+  const { nodeId: node, bootId, address } = state.facts;
+  const members = () => state.ring.members.map(({ id }) => id);
   const collection = new Collection({
     node,
     members,
-    ...savedRounds(journal, life.ring),
-    save: (said) => journal.setAll(roundFacts(life.ring.clusterId, said)),
+    ...savedRounds(journal, state.ring),
+    save: (said) => journal.setAll(roundFacts(state.ring.clusterId, said)),
   });
   const budget = new Budget(env.clock);
   const tracer = new Tracer({ node: address, process: bootId, clock: env.clock });
@@ -84,18 +84,18 @@ export function materialsOf(
     }
   };
   const access = new Access({ node, members, saved: journal.get(USERS), save, passwords, authority });
-  return { ...prepared, life, collection, budget, tracer, system, access };
+  return { ...prepared, state, collection, budget, tracer, system, access };
 }
 
 export function partsOf(materials: Materials, outside: Outside): NodeParts {
-  const { settings, access, cores, budget, collection, life } = materials;
-  const { wallMs, facts: { nodeId: node } } = life;
+  const { settings, access, cores, budget, collection, state } = materials;
+  const { wallMs, facts: { nodeId: node } } = state;
   const { conflicts, quorum } = settings;
-  const ring = () => life.ring;
+  const ring = () => state.ring;
   return {
     ...storesOf(materials),
     peers: outside.peers,
-    doors: outside.doors,
+    listeners: outside.listeners,
     lead: { node, ring },
     gossiper: gossiperOf(materials),
     expirer: { ring, wallMs, budget, core: cores.expirer },
@@ -119,7 +119,7 @@ export function partsOf(materials: Materials, outside: Outside): NodeParts {
       collection,
       quorum,
       core: cores.coordinator,
-      onReach: (reached, needed) => life.isCutOff = reached < needed,
+      onReach: (reached, needed) => state.isCutOff = reached < needed,
     },
     keyLister: { node, ring, r: quorum.r, conflicts, wallMs, core: cores.keyLister },
     operator: operatorOf(materials, outside),
@@ -127,10 +127,10 @@ export function partsOf(materials: Materials, outside: Outside): NodeParts {
 }
 
 function storesOf(materials: Materials): Pick<NodeParts, "ringManager" | "replicaStore" | "hintStore"> {
-  const { settings: { conflicts }, cores, journal, collection, life } = materials;
-  const { trust, wallMs, facts: { nodeId: node } } = life;
+  const { settings: { conflicts }, cores, journal, collection, state } = materials;
+  const { trust, wallMs, facts: { nodeId: node } } = state;
   const isConfirmed = () => trust.isConfirmed;
-  const common = { node, conflicts, wallMs, collection, current: () => life.current, isConfirmed };
+  const common = { node, conflicts, wallMs, collection, current: () => state.current, isConfirmed };
   return {
     ringManager: {
       node,
@@ -140,8 +140,8 @@ function storesOf(materials: Materials): Pick<NodeParts, "ringManager" | "replic
       save: (vote) => saveVote(journal, vote),
       core: cores.ringManager,
       onCurrent: (current) => {
-        const isOther = current.ring.clusterId !== life.ring.clusterId;
-        life.current = current;
+        const isOther = current.ring.clusterId !== state.ring.clusterId;
+        state.current = current;
         if (isOther) collection.enter();
       },
       onRemoved: (wasLeaving) => onRemoved(materials, wasLeaving),
@@ -150,8 +150,8 @@ function storesOf(materials: Materials): Pick<NodeParts, "ringManager" | "replic
       ...common,
       core: cores.replicaStore,
       open: () => openStore(materials, cores.memory, common.node),
-      onSuspects: (partitions) => trust.save({ outdated: partitions }),
-      refusing: () => life.refusingWrites(),
+      onOutdated: (partitions) => trust.save({ outdated: partitions }),
+      refusing: () => state.refusingWrites(),
       // The node has fetched all missing data. If it cannot save this fact, it fetches the data again after a restart.
       onComplete: () => void trust.save({ missing: "nothing" }).catch(() => {}),
       onIncomplete: () => trust.save({ missing: "any" }),
@@ -161,8 +161,8 @@ function storesOf(materials: Materials): Pick<NodeParts, "ringManager" | "replic
 }
 
 function gossiperOf(materials: Materials): NodeParts["gossiper"] {
-  const { settings: { heartbeat }, cores, journal, collection, life, system } = materials;
-  const { addresses, clocks, facts: { nodeId: node, bootId } } = life;
+  const { settings: { heartbeat }, cores, journal, collection, state, system } = materials;
+  const { addresses, clocks, facts: { nodeId: node, bootId } } = state;
   return {
     node,
     bootId,
@@ -172,22 +172,22 @@ function gossiperOf(materials: Materials): NodeParts["gossiper"] {
     heartbeat,
     core: cores.gossiper,
     life: journal.life,
-    silentMs: (member) => life.silentMs(member),
+    silentMs: (member) => state.silentMs(member),
     onLife: (member, seen) => {
-      if (member !== node && life.facts.isMember(member)) life.lives.onHeard(member, seen);
+      if (member !== node && state.facts.isMember(member)) state.starts.onHeard(member, seen);
     },
     onForgotten: (known) => void onForgotten(materials, known),
-    onDuplicate: () => end(life, system, duplicate(life)),
+    onDuplicate: () => end(state, system, duplicate(state)),
   };
 }
 
 function operatorOf(materials: Materials, { dashboard, others, status }: Outside): NodeParts["operator"] {
-  const { settings, env, isSimulated, access, journal, budget, collection, life, system } = materials;
+  const { settings, env, isSimulated, access, journal, budget, collection, state, system } = materials;
   const { conflicts, quorum, seeds, path: directory } = settings;
-  const { addresses, member, facts: { nodeId: node } } = life;
+  const { addresses, member, facts: { nodeId: node } } = state;
   const backupSource = backupSourceOf(materials);
   const clockAheadMs = () => {
-    const clusterMs = life.wallMs();
+    const clusterMs = state.wallMs();
     return clusterMs === null ? null : env.clock.wall() - clusterMs;
   };
   return {
@@ -206,13 +206,13 @@ function operatorOf(materials: Materials, { dashboard, others, status }: Outside
     asked: askedOf(journal),
     others,
     backUp: (directory, onProgress) => backUp(backupSource, directory, onProgress),
-    runtime: () => life.figures(system, { clockAheadMs: clockAheadMs(), ...status() }),
+    runtime: () => state.figures(system, { clockAheadMs: clockAheadMs(), ...status() }),
     process: () => isSimulated ? null : processFigures(),
-    setRefusing: (refusing, refusingWrites) => Object.assign(life, { refusing, refusingWrites }),
+    setRefusing: (refusing, refusingWrites) => Object.assign(state, { refusing, refusingWrites }),
   };
 }
 
-function backupSourceOf({ settings, env, journal, life, system }: Materials): BackupSource {
+function backupSourceOf({ settings, env, journal, state, system }: Materials): BackupSource {
   return {
     settings,
     environment: env,
@@ -223,7 +223,7 @@ function backupSourceOf({ settings, env, journal, life, system }: Materials): Ba
       return await copied;
     },
     describe: () => {
-      const { nodeId: node, address, cluster } = life.facts;
+      const { nodeId: node, address, cluster } = state.facts;
       return { denamo: VERSION, node, address, cluster };
     },
   };
@@ -232,12 +232,12 @@ function backupSourceOf({ settings, env, journal, life, system }: Materials): Ba
 // --- news about this node from other members -------------------------------------------------------------------
 
 /** Stop this node, because it is no longer in the ring. */
-export function onRemoved({ life, system }: Materials, wasLeaving: boolean): void {
-  if (wasLeaving) void depart(life, system);
-  else end(life, system, REMOVED);
+export function onRemoved({ state, system }: Materials, wasLeaving: boolean): void {
+  if (wasLeaving) void depart(state, system);
+  else end(state, system, REMOVED);
 }
 
-export function duplicate({ facts }: Life): string {
+export function duplicate({ facts }: NodeState): string {
   return `another process uses the id ${facts.nodeId} of this node`;
 }
 
@@ -247,12 +247,12 @@ export function duplicate({ facts }: Life): string {
  * from the other members, and no longer votes.
  */
 export async function onForgotten(
-  { env, journal, collection, life, system }: Materials,
-  start: ProcessLife,
+  { env, journal, collection, state, system }: Materials,
+  start: ProcessStart,
 ): Promise<void> {
   // Several members may report the same forgotten start of this node: handle it only once. The exception is a report
   // with a start number that is not below this node's own: then this node must raise its own number again.
-  if (life.trust.knows(start)) return;
+  if (state.trust.knows(start)) return;
   collection.doubt();
   env.log.error("the directory is an older copy: this node fetches all data again, and no longer votes", {
     life: journal.life,
@@ -260,9 +260,9 @@ export async function onForgotten(
   });
   system.ref<ReplicaStoreProtocol>("replica_store").tell("loseAll", {});
   try {
-    await life.trust.onForgotten(start);
+    await state.trust.onForgotten(start);
     system.ref<GossiperProtocol>("gossiper").tell("outlive", { life: journal.life });
-    for (const { id } of life.ring.members) life.dial(id);
+    for (const { id } of state.ring.members) state.dial(id);
   } catch (error) {
     // Until the missing start is in the journal, members refuse this node, and this function is called again.
     env.log.error("cannot save that the directory is an older copy; trying again", { error: String(error) });

@@ -11,7 +11,7 @@ import { hintsDirectory, journalDirectory } from "./data_directory.ts";
 import type { Fact, NodeJournal } from "./node_journal.ts";
 import { type Reserve, reserveDisk } from "./reserve.ts";
 import type { Settings } from "./options.ts";
-import { judgeStore, mayHaveLost, savedTrust, trustFacts } from "./trust.ts";
+import { mayHaveLost, savedTrust, trustFacts, trustInStore } from "./trust.ts";
 
 /** The journal saves the ids of the two stores under these names, to show whether a store was replaced. */
 const STORE = "store";
@@ -51,7 +51,7 @@ export interface StoreParts {
 
 /**
  * Opens the store with the node's own data. `lossy`: acknowledged writes may be missing. `isSerious`: any acknowledged
- * write may be missing, not only the last ones before a crash. `suspects`: the partitions whose copies may be outdated.
+ * write may be missing, not only the last ones before a crash. `outdated`: the partitions whose copies may be outdated.
  *
  * @throws {Error} when the directory has data of another engine, or does not say to which node its data belongs
  */
@@ -59,7 +59,7 @@ export async function openStore(
   parts: StoreParts,
   core: NodeMemoryCore,
   node: NodeId,
-): Promise<{ engine: Engine; lossy: boolean; isSerious: boolean; suspects: readonly number[] }> {
+): Promise<{ engine: Engine; lossy: boolean; isSerious: boolean; outdated: readonly number[] }> {
   const { settings: { path, engine: name }, journal, reserve } = parts;
   const open: typeof openEngine = (engine, options) =>
     core.openEngine(engine, { ...options, memtableBytes: memtableBytesOf(node) } as OpenEngineOptions);
@@ -76,7 +76,7 @@ export async function openStore(
     const saved = savedTrust(journal);
     const hadOutdated = saved.outdated === "all" || saved.outdated.length > 0;
     const store = { damage: engine.damageAtOpen, partitions, ...known };
-    const { missing, outdated } = judgeStore(saved, store, core);
+    const { missing, outdated } = trustInStore(saved, store, core);
     // Save which writes may be missing, even if the journal already says so: an unfinished earlier write may still
     // clear that value. Save it in one record with the id of a new store. If only the id were saved before a crash, the
     // node would mistake the empty store for a complete one.
@@ -87,7 +87,7 @@ export async function openStore(
       }),
       ...facts,
     ]);
-    return { lossy: missing !== "nothing", isSerious: missing === "any", suspects: outdated };
+    return { lossy: missing !== "nothing", isSerious: missing === "any", outdated };
   });
   reserve.refill();
   return opened;

@@ -45,7 +45,7 @@ export interface NodeParts {
   readonly keyLister: KeyListerOptions;
   readonly lead: LeadOptions;
   readonly operator: OperatorOptions;
-  readonly doors: readonly AnyActorSpec[];
+  readonly listeners: readonly AnyActorSpec[];
 }
 
 export function nodeTree(parts: NodeParts): SupervisorSpec {
@@ -70,7 +70,7 @@ export function nodeTree(parts: NodeParts): SupervisorSpec {
       keyLister(parts.keyLister), // lists the keys of the whole cluster
       lead(parts.lead), // makes changes that depend on the present value of a key
       operator(parts.operator), // status, explain, membership changes
-      ...parts.doors, // accept clients: net/native/listener.ts, net/http/http_actor.ts, net/resp/redis_port.ts
+      ...parts.listeners, // accept clients: net/native/listener.ts, net/http/http_actor.ts, net/resp/redis_port.ts
     ],
   };
 }

@@ -11,7 +11,7 @@
  * - rounds of tombstone collection: the node could accept data that was deleted. So it accepts no data, until the other
  *   members have reported the numbers of their rounds.
  *
- * Only the other members know whether a directory is an older copy (`lives.ts`): see {@link Trust.isConfirmed}.
+ * Only the other members know whether a directory is an older copy (`starts.ts`): see {@link Trust.isConfirmed}.
  */
 
 import type { Damage } from "../../storage/engine.ts";
@@ -21,7 +21,7 @@ import { type CollectionOptions, NO_EPOCHS, type Said } from "../replica_store/c
 import type { Ring } from "../ring_manager/ring.ts";
 import { putU16, putU64, toHex, u16At, u64At } from "../runtime/bytes.ts";
 import type { Log } from "../runtime/environment.ts";
-import type { ProcessLife } from "./lives.ts";
+import type { ProcessStart } from "./starts.ts";
 import type { Fact, NodeJournal } from "./node_journal.ts";
 
 export interface SavedTrust {
@@ -45,7 +45,7 @@ export const NO_TRUST: SavedTrust = {
 const ABSTAINS = "abstains";
 const NOT_WHOLE = "not-whole";
 const UNSURE = "unsure";
-const SUSPECTS = "suspects";
+const OUTDATED = "suspects";
 const WAS_WHOLE = "was-whole";
 const COLLECTION = "collection";
 const NO = new Uint8Array(0);
@@ -53,7 +53,7 @@ const YES = Uint8Array.of(1);
 const MISSING = { nothing: NO, last: Uint8Array.of(2), any: YES } as const;
 
 export function savedTrust(journal: Pick<NodeJournal, "get">): SavedTrust {
-  const [lost, outdated] = [journal.get(NOT_WHOLE) ?? NO, journal.get(SUSPECTS) ?? NO];
+  const [lost, outdated] = [journal.get(NOT_WHOLE) ?? NO, journal.get(OUTDATED) ?? NO];
   return {
     mayVote: !isSet(journal, ABSTAINS),
     missing: lost.length === 0 ? "nothing" : lost[0] === MISSING.last[0] ? "last" : "any",
@@ -73,11 +73,11 @@ export function trustFacts({ mayVote, missing, knowsCollected, outdated }: Parti
   if (mayVote !== undefined) facts.push([ABSTAINS, mayVote ? NO : YES]);
   if (missing !== undefined) facts.push([NOT_WHOLE, MISSING[missing]]);
   if (knowsCollected !== undefined) facts.push([UNSURE, knowsCollected ? NO : YES]);
-  if (outdated === "all") facts.push([SUSPECTS, YES]);
+  if (outdated === "all") facts.push([OUTDATED, YES]);
   else if (outdated !== undefined) {
     const bytes = new Uint8Array(2 * outdated.length);
     outdated.forEach((partition, at) => putU16(bytes, 2 * at, partition));
-    facts.push([SUSPECTS, bytes]);
+    facts.push([OUTDATED, bytes]);
   }
   return facts;
 }
@@ -136,7 +136,7 @@ export interface OpenedStore extends Pick<StoreFacts, "hadStore" | "isTheSame"> 
 }
 
 /** Decide which writes a store may lack, and which partitions may be outdated. */
-export function judgeStore(
+export function trustInStore(
   saved: Pick<SavedTrust, "missing" | "outdated">,
   { damage, partitions, hadStore, isTheSame }: OpenedStore,
   core: { readonly mayHaveLost: typeof mayHaveLost } = { mayHaveLost },
@@ -190,13 +190,13 @@ export class Trust {
   }
 
   /** Whether this node's journal lists this earlier start of the node, or is saving it now. */
-  knows({ life, bootId }: ProcessLife): boolean {
+  knows({ life, bootId }: ProcessStart): boolean {
     if (this.#learning.has(bootId)) return true;
     return this.journal.pastBootIds.includes(bootId) && this.journal.life > life;
   }
 
   /** Called when a member knows a start of this node that the journal lacks, so this directory is an older copy. */
-  async onForgotten(start: ProcessLife): Promise<void> {
+  async onForgotten(start: ProcessStart): Promise<void> {
     this.#isOlderCopy = true;
     this.#learning.add(start.bootId);
     await this.journal.outlive(start).finally(() => this.#learning.delete(start.bootId));

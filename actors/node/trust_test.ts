@@ -3,7 +3,7 @@ import type { Ring } from "../ring_manager/ring.ts";
 import type { Damage } from "../../storage/engine.ts";
 import { simulatedWorld } from "../../storage/testing/worlds.ts";
 import { openNodeJournal } from "./node_journal.ts";
-import { judgeStore, NO_TRUST, type SavedTrust, savedTrust, Trust, trustFacts } from "./trust.ts";
+import { NO_TRUST, type SavedTrust, savedTrust, Trust, trustFacts, trustInStore } from "./trust.ts";
 
 const ALL_WELL: SavedTrust = { mayVote: true, missing: "nothing", knowsCollected: true, outdated: [] };
 
@@ -29,7 +29,7 @@ Deno.test("trust: if a store is damaged or was replaced, its data counts as inco
   const damage = (kind: Damage["kind"]): Damage => ({ kind, path: "", offset: 0, detail: "" });
   const store = { damage: [], partitions: [1, 2, 3], hadStore: true, isTheSame: true };
   const judge = (found: Partial<typeof store> | { damage: Damage[] }, saved: Partial<SavedTrust> = {}) => {
-    const { missing, outdated } = judgeStore({ ...ALL_WELL, ...saved }, { ...store, ...found });
+    const { missing, outdated } = trustInStore({ ...ALL_WELL, ...saved }, { ...store, ...found });
     return [missing, outdated];
   };
   assertEquals(judge({}), ["nothing", []]);

@@ -3,7 +3,7 @@ import { concatBytes, fromHex } from "../runtime/bytes.ts";
 import { crc32c } from "../runtime/crc32c.ts";
 import { LIMITS } from "../runtime/limits.ts";
 import { EMPTY_CLOCK } from "./clock.ts";
-import { mint, type Sibling, sizeBytes, type StoredObject } from "./object.ts";
+import { createVersion, type Sibling, sizeBytes, type StoredObject } from "./object.ts";
 import { merge } from "./merge.ts";
 import { decodeObject, encodeObject, ObjectFormatError } from "./codec.ts";
 import { objectHash } from "./hash.ts";
@@ -256,11 +256,11 @@ Deno.test("object codec: the example in storage/FORMAT.md is correct", () => {
       dot: { actor, counter },
     };
   };
-  const bar1 = mint(null, write("bar1", 1, A, 1));
+  const bar1 = createVersion(null, write("bar1", 1, A, 1));
   assert(bar1.ok);
   const seen = bar1.object.clock;
-  const deleted = mint(bar1.object, write(null, 3, A, 2, seen));
-  const bar2 = mint(bar1.object, write("bar2", 2, B, 7, seen));
+  const deleted = createVersion(bar1.object, write(null, 3, A, 2, seen));
+  const bar2 = createVersion(bar1.object, write("bar2", 2, B, 7, seen));
   assert(deleted.ok && bar2.ok);
   const both = merge(deleted.object, bar2.object);
   assertEquals(decodeObject(bytes), both);

@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "../runtime/testing/assert.ts";
 import { encodeUtf8, u32At } from "../runtime/bytes.ts";
 import { crc32c } from "../runtime/crc32c.ts";
-import { mint, type StoredObject } from "./object.ts";
+import { createVersion, type StoredObject } from "./object.ts";
 import { merge } from "./merge.ts";
 import { encodeObject } from "./codec.ts";
 import { encodeHash, HASH_BYTES, objectHash } from "./hash.ts";
@@ -14,7 +14,7 @@ function objectOf(deleted = 2): StoredObject {
   for (let n = 1; n <= 4; n++) {
     const value = n === deleted ? null : encodeUtf8("value".repeat(n));
     const context: StoredObject["clock"] = n === 4 ? [{ actor: "aa".repeat(16), counter: 1 }] : [];
-    const outcome = mint(object, {
+    const outcome = createVersion(object, {
       context,
       value,
       crc32c: value === null ? 0 : crc32c(value),
@@ -85,7 +85,7 @@ Deno.test("object hash: the hash covers the time at which a value expires, and a
   let object: StoredObject | null = null;
   for (let n = 1; n <= 4; n++) {
     const value = new Uint8Array(20).fill(n);
-    const outcome = mint(object, {
+    const outcome = createVersion(object, {
       context: [],
       value,
       crc32c: crc32c(value),
@@ -110,7 +110,7 @@ Deno.test("object hash: the hash covers the time at which a value expires, and a
 Deno.test("object hash: all versions of denamo compute the same hash for objects with expiring values", () => {
   let object: StoredObject | null = null;
   for (const [index, value] of [encodeUtf8("v"), new Uint8Array(1_000).fill(1)].entries()) {
-    const outcome = mint(object, {
+    const outcome = createVersion(object, {
       context: [],
       value,
       crc32c: crc32c(value),

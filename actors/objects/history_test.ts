@@ -1,7 +1,7 @@
 import { crc32c } from "../runtime/crc32c.ts";
 import { assert, assertEquals } from "../runtime/testing/assert.ts";
 import { hasLongHistory, isDeleted, withoutHistory } from "./history.ts";
-import { mint, type StoredObject } from "./object.ts";
+import { createVersion, type StoredObject } from "./object.ts";
 
 /** Write a key `times` times through different nodes. With `sizeBytes` null, the last write is a delete. */
 function writtenBy(times: number, sizeBytes: number | null): StoredObject {
@@ -16,9 +16,9 @@ function writtenBy(times: number, sizeBytes: number | null): StoredObject {
       requestId: id,
       wallMs: n,
     };
-    const minted = mint(object, { ...write, dot: { actor: id, counter: 1 } });
-    assert(minted.ok);
-    object = minted.object;
+    const created = createVersion(object, { ...write, dot: { actor: id, counter: 1 } });
+    assert(created.ok);
+    object = created.object;
   }
   return object!;
 }
@@ -42,9 +42,9 @@ Deno.test("the version vector entries of current siblings do not count as histor
     const actor = `${n}`.padStart(32, "0");
     const value = new Uint8Array(0);
     const write = { context: [], value, crc32c: crc32c(value), requestId: actor, wallMs: n };
-    const minted = mint(object, { ...write, dot: { actor, counter: 1 } });
-    assert(minted.ok);
-    object = minted.object;
+    const created = createVersion(object, { ...write, dot: { actor, counter: 1 } });
+    assert(created.ok);
+    object = created.object;
   }
   assertEquals([object!.siblings.length, hasLongHistory(object!)], [20, false]);
 });

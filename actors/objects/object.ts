@@ -18,7 +18,7 @@
  * Tracking for Eventually Consistent Stores", section 5). Each value is named by a dot of its own: (s, 2) is the second
  * version that server s created. The object has one version vector, its clock, which covers all dots that the object
  * knows about. If the clock covers a dot, but no sibling has that dot, the value with that dot was replaced. So
- *  - a write with a context replaces exactly the siblings whose dots the context covers ({@link mint});
+ *  - a write with a context replaces exactly the siblings whose dots the context covers ({@link createVersion});
  *  - a merge keeps a sibling if the other side has it too, or if the other side's clock does not cover it
  *    (`merge.ts`).
  * The siblings are then exactly the concurrent writes, and the clock has one entry per server.
@@ -96,7 +96,7 @@ export interface StoredObject {
   readonly replaced: Replaced;
 }
 
-/** A client write from which {@link mint} creates a version. The store has never used the `dot` before. */
+/** A client write from which {@link createVersion} creates a version. The store has never used the `dot` before. */
 export interface Write extends Pick<Sibling, "dot" | "requestId" | "crc32c" | "wallMs"> {
   /** The versions that the writer had seen, as a version vector. The write replaces these versions. */
   readonly context: Clock;
@@ -125,8 +125,8 @@ export interface Write extends Pick<Sibling, "dot" | "requestId" | "crc32c" | "w
   readonly nowMs?: number | undefined;
 }
 
-/** The result of {@link mint}. If the write changes nothing, `applied` is false, and its `dot` is not used. */
-export type MintOutcome =
+/** The result of {@link createVersion}. If the write changes nothing, `applied` is false, and its `dot` is not used. */
+export type VersionOutcome =
   | { readonly ok: true; readonly applied: boolean; readonly object: StoredObject }
   | {
     readonly ok: false;
@@ -149,7 +149,7 @@ const NOTHING: StoredObject = { clock: EMPTY_CLOCK, siblings: [], replaced: NONE
  *
  * @example
  * ```ts
- * import { mint } from "./object.ts";
+ * import { createVersion } from "./object.ts";
  * import { crc32c } from "../runtime/crc32c.ts";
  * import { assert } from "@std/assert";
  *
@@ -158,16 +158,16 @@ const NOTHING: StoredObject = { clock: EMPTY_CLOCK, siblings: [], replaced: NONE
  *   const dot = { actor: "a", counter: n };
  *   return { context: [], value, crc32c: crc32c(value), requestId: `${n}`.padStart(32, "0"), wallMs: 0, dot };
  * };
- * const one = mint(null, write(1));
+ * const one = createVersion(null, write(1));
  * if (!one.ok) throw new Error(one.message);
- * const two = mint(one.object, write(2)); // no context: concurrent
+ * const two = createVersion(one.object, write(2)); // no context: concurrent
  * if (!two.ok) throw new Error(two.message);
  * assert(two.object.siblings.length === 2);
- * const three = mint(two.object, { ...write(3), context: two.object.clock });
+ * const three = createVersion(two.object, { ...write(3), context: two.object.clock });
  * assert(three.ok && three.object.siblings.length === 1);
  * ```
  */
-export function mint(local: StoredObject | null, write: Write): MintOutcome {
+export function createVersion(local: StoredObject | null, write: Write): VersionOutcome {
   const { clock, siblings, replaced } = local ?? NOTHING;
   const { dot } = write;
   if (local !== null && knows(local, write.requestId)) return { ok: true, applied: false, object: local };
@@ -253,8 +253,8 @@ function newestOf(local: StoredObject | null): number {
   return newest;
 }
 
-/** Checks the limits: see {@link mint}. Deletes may exceed the limit on bytes, so that a client can make room. */
-function limitExceeded(before: StoredObject, after: StoredObject, isDelete: boolean): MintOutcome | null {
+/** Checks the limits of an object. Deletes may exceed the limit on bytes, so that a client can make room. */
+function limitExceeded(before: StoredObject, after: StoredObject, isDelete: boolean): VersionOutcome | null {
   const siblings = after.siblings.length;
   if (siblings > LIMITS.siblings && siblings > before.siblings.length) {
     const message =

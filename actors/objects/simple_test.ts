@@ -6,7 +6,7 @@ import { counterOf } from "./clock.ts";
 import { decodeObject, encodeObject } from "./codec.ts";
 import { LONG } from "./history.ts";
 import { merge } from "./merge.ts";
-import { mint, type StoredObject, verifyValues } from "./object.ts";
+import { createVersion, type StoredObject, verifyValues } from "./object.ts";
 import { counterIn, isSimple, replaces } from "./simple.ts";
 
 const ACTORS = ["a1", "b2", "c3"].map((byte) => byte.repeat(16));
@@ -28,7 +28,7 @@ const histories = fc.array(
     const [local, other] = [latest(onto), latest(seen)];
     if (is === "merge") return void objects.push(local && other && merge(local, other));
     const value = is === "delete" ? null : encodeUtf8(text);
-    const outcome = mint(local, {
+    const outcome = createVersion(local, {
       context: other?.clock ?? [],
       value,
       crc32c: value === null ? 0 : crc32c(value),

@@ -15,12 +15,17 @@ import { decodeObject, encodeObject } from "./codec.ts";
 import { shownValues } from "./conflicts.ts";
 import { isDeleted, withoutHistory } from "./history.ts";
 import { merge } from "./merge.ts";
-import { mint, seenIn, type StoredObject, type Write } from "./object.ts";
+import { createVersion, seenIn, type StoredObject, type Write } from "./object.ts";
 import { ageOf, counted, hasTally } from "./tally.ts";
 import { decodeTally, encodeTally, type Tally } from "./tally_codec.ts";
 
 /** The functions under test. A test plants a bug by replacing one of them. */
-const CORE = { mint, merge, withoutHistory, actorAfterWipe: (wipes: number) => `${wipes}`.padStart(32, "0") };
+const CORE = {
+  createVersion,
+  merge,
+  withoutHistory,
+  actorAfterWipe: (wipes: number) => `${wipes}`.padStart(32, "0"),
+};
 type Core = typeof CORE;
 
 type Step =
@@ -200,9 +205,13 @@ class World {
     return ttlMs === null ? Infinity : this.now + ttlMs;
   }
 
-  #mint(replica: Replica, write: Partial<Write>, expires = Infinity): { id: string; wallMs: number } | null {
+  #createVersion(
+    replica: Replica,
+    write: Partial<Write>,
+    expires = Infinity,
+  ): { id: string; wallMs: number } | null {
     const requestId = (++this.#count + 0x1000).toString(16).padStart(32, "0");
-    const outcome = this.#core.mint(replica.object, {
+    const outcome = this.#core.createVersion(replica.object, {
       ...{ context: EMPTY_CLOCK, value: null, crc32c: write.value ? crc32c(write.value) : 0, requestId },
       ...{
         wallMs: 1000 * (this.now + this.#count % 3) + this.#count,
@@ -225,29 +234,29 @@ class World {
 
   #add(replica: Replica, amount: number): void {
     const base = this.#base(replica.known);
-    const minted = this.#mint(replica, { value: encodeUtf8(`${amount}`), adds: true });
+    const created = this.#createVersion(replica, { value: encodeUtf8(`${amount}`), adds: true });
     const isExpired = base !== undefined && base.expires <= this.now;
-    assertEquals(minted === null, base?.value === "text" && !isExpired, "only numbers can be incremented");
-    if (minted === null) return;
+    assertEquals(created === null, base?.value === "text" && !isExpired, "only numbers can be incremented");
+    if (created === null) return;
     if (isExpired) {
       const { age } = base;
       const sees = this.#adds(replica.known);
-      const reset = { age, changed: minted.wallMs, value: "0", expires: Infinity, sees };
-      this.#learn(replica, `${minted.id} reset`, { kind: "value", ...reset });
+      const reset = { age, changed: created.wallMs, value: "0", expires: Infinity, sees };
+      this.#learn(replica, `${created.id} reset`, { kind: "value", ...reset });
     }
-    this.#learn(replica, minted.id, { kind: "add", amount });
+    this.#learn(replica, created.id, { kind: "add", amount });
   }
 
   #set(replica: Replica, value: string | null, ttlMs: number): void {
     const { seen: { clock: context, tally }, known } = this.#context;
     this.#catchUp(replica);
     const expires = value === null ? Infinity : ttlMs;
-    const minted = this.#mint(
+    const created = this.#createVersion(
       replica,
       { value: value === null ? null : encodeUtf8(value), context, ...(tally && { tally }) },
       expires,
     );
-    const { id, wallMs } = minted!;
+    const { id, wallMs } = created!;
     replica.known = replica.known.union(known);
     const sees = this.#adds(known);
     this.#learn(replica, id, { kind: "value", value, age: wallMs, changed: wallMs, expires, sees });
@@ -263,12 +272,12 @@ class World {
     const { object } = replica;
     if (object === null || !object.siblings.some(hasTally)) return;
     const base = this.#base(replica.known);
-    const minted = this.#mint(replica, { value: encodeUtf8("ignored"), ageMs: 1 }, expires);
-    assertEquals(minted === null, this.expected(replica) === null, "only an existing counter can expire");
-    if (minted === null) return;
+    const created = this.#createVersion(replica, { value: encodeUtf8("ignored"), ageMs: 1 }, expires);
+    assertEquals(created === null, this.expected(replica) === null, "only an existing counter can expire");
+    if (created === null) return;
     const { value = "0", age = 0 } = base ?? {};
-    const changed = minted.wallMs;
-    this.#learn(replica, minted.id, { kind: "value", value, age, changed, expires, sees: new Set() });
+    const changed = created.wallMs;
+    this.#learn(replica, created.id, { kind: "value", value, age, changed, expires, sees: new Set() });
   }
 
   /** Delete an expired counter, as the expirer does. */
@@ -278,9 +287,9 @@ class World {
     if (object === null || tombstone || expiresMs > 1000 * this.now) return;
     const age = Math.max(...object.siblings.map(ageOf));
     const expires = expiresMs / 1000;
-    const minted = this.#mint(replica, { context: object.clock, ageMs: age }, expires);
+    const created = this.#createVersion(replica, { context: object.clock, ageMs: age }, expires);
     const times = { age, changed: expiresMs, expires };
-    this.#learn(replica, minted!.id, { kind: "value", value: null, ...times, sees: this.#adds(known) });
+    this.#learn(replica, created!.id, { kind: "value", value: null, ...times, sees: this.#adds(known) });
   }
 
   #read(from: readonly Replica[]): void {
@@ -325,9 +334,9 @@ function found(core: Partial<Core>): boolean {
 }
 
 /** Change the tally of the version that a write creates. */
-function changing(change: (tally: Tally, write: Write) => Tally | null): Core["mint"] {
+function changing(change: (tally: Tally, write: Write) => Tally | null): Core["createVersion"] {
   return (local, write) => {
-    const outcome = mint(local, write);
+    const outcome = createVersion(local, write);
     if (!outcome.ok || !outcome.applied) return outcome;
     const siblings = outcome.object.siblings.map((sibling) => {
       if (sibling.requestId !== write.requestId || sibling.tally === undefined) return sibling;
@@ -341,21 +350,21 @@ function changing(change: (tally: Tally, write: Write) => Tally | null): Core["m
 
 const PLANTED: Record<string, Partial<Core>> = {
   "a set forgets which increments it has seen": {
-    mint: changing((tally, { adds, ageMs }) => adds || ageMs !== undefined ? tally : null),
+    createVersion: changing((tally, { adds, ageMs }) => adds || ageMs !== undefined ? tally : null),
   },
   "a set does not know which increments its client had seen": {
-    mint: (local, { tally: _, ...write }) => mint(local, write),
+    createVersion: (local, { tally: _, ...write }) => createVersion(local, write),
   },
   "an increment replaces versions that the store does not hold": {
-    mint: (local, write) => {
-      const outcome = mint(local, write);
+    createVersion: (local, write) => {
+      const outcome = createVersion(local, write);
       if (!outcome.ok || !write.adds) return outcome;
       const clock = withDot(outcome.object.clock, { actor: "c".repeat(32), counter: 5 });
       return { ...outcome, object: { ...outcome.object, clock } };
     },
   },
   "a change of the expiry counts as a new value": {
-    mint: changing((tally, { ageMs }) =>
+    createVersion: changing((tally, { ageMs }) =>
       ageMs === undefined ? tally : {
         ...tally,
         entries: tally.entries.map((one) => ({ ...one, seenCounter: one.counter, seenTotal: one.total })),

@@ -1,12 +1,12 @@
 import fc from "fast-check";
 import type { ReadAnswer } from "../replica_store/protocol.ts";
-import { mint } from "../objects/object.ts";
+import { createVersion } from "../objects/object.ts";
 import { encodeObject } from "../objects/codec.ts";
 import { assert, assertEquals } from "../runtime/testing/assert.ts";
 import { explainAnswer } from "./explain_answer.ts";
 
 const dot = { actor: "a0".repeat(16), counter: 3 };
-const outcome = mint(null, {
+const outcome = createVersion(null, {
   ...{ context: [], value: new Uint8Array(5), crc32c: 0, requestId: "0f".repeat(16), wallMs: 1, dot },
 });
 assert(outcome.ok);

@@ -93,7 +93,7 @@ export class Health {
     const connected = new Set(links.filter((link) => link.connected).map(({ node }) => node));
     const manager = this.self.context.ref<RingManagerProtocol>("ring_manager");
     for (const { node, liveness } of news) {
-      if (liveness !== "alive" && connected.has(node)) manager.tell("teach", { node });
+      if (liveness !== "alive" && connected.has(node)) manager.tell("sendRing", { node });
     }
   }
 

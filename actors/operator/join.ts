@@ -121,7 +121,7 @@ export async function rejoin(self: Operator, known: string): Promise<void> {
   if (ring.members.length > 1) return;
   if (state === null || state.members.every(({ id }) => id !== options.node)) {
     if (candidacy.isSeeking) return; // this node already refuses client writes
-    return judgePlace(self, known, state);
+    return checkPlace(self, known, state);
   }
   const outcome = await join(self, known, candidacy.replaces);
   if (outcome.ok) {
@@ -138,7 +138,7 @@ export async function rejoin(self: Operator, known: string): Promise<void> {
 const LOOK_AGAIN_MS = 15_000;
 
 /** Refuses client writes if `state`, the answer of the node at `known`, lists a member at this node's address. */
-function judgePlace(self: Operator, known: string, state: ClusterState | null): void {
+function checkPlace(self: Operator, known: string, state: ClusterState | null): void {
   const { options: { member: { address }, directory }, candidacy } = self;
   const isTaken = state?.members.some((one) => one.address === address) ?? candidacy.misplaced !== null;
   if (!isTaken) {

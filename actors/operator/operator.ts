@@ -87,7 +87,7 @@ export function operator(options: OperatorOptions): ActorSpec<OperatorActorProto
           }),
         summary: cached(clock, views.FRESH_MS, () => views.summary(self, health)),
         inquire: () => inquire(self),
-        courted: ({ known }) => rejoin(self, known),
+        contacted: ({ known }) => rejoin(self, known),
         lookAgain: () => lookAgain(self),
         askAgain: ({ waitMs }) => askAgain(self, waitMs),
         seek: ({ waitMs }) => seeds.seek(waitMs),

@@ -239,7 +239,7 @@ export type OperatorActorProtocol = OperatorProtocol & ProtocolOf<typeof OPERATO
   /** A vote on the next ring has blocked client writes for too long: end it. Sent only by this node. */
   inquire: [Record<never, never>, void];
   /** A node of another cluster has connected to this node, which is alone: see `rejoin`. Sent only by this node. */
-  courted: [{ known: string }, void];
+  contacted: [{ known: string }, void];
   /** Check whether this node's address still belongs to a member of another cluster. Sent by a timer. */
   lookAgain: [Record<never, never>, void];
   /** Ask again for the outcome of this node's request to join a cluster. Sent by a timer. */

@@ -30,15 +30,15 @@ const REPORT = { timeoutMs: 2_000 };
 /** The same summary or overview is returned for this long, because many members or users may ask for it at once. */
 export const FRESH_MS = 900;
 
-type DoorProtocol = { describe: [Record<never, never>, { clients: number }] };
+type ListenerProtocol = { describe: [Record<never, never>, { clients: number }] };
 
 export async function status(self: Operator, health: Health): Promise<NodeStatus> {
   const { options, context, candidacy } = self;
-  const [look, repair, copies, door, collection] = await Promise.all([
+  const [look, repair, copies, listener, collection] = await Promise.all([
     health.look(),
     context.ref<AntiEntropyProtocol>("anti_entropy").ask("describe", {}, ASK),
     context.ref<RefillerProtocol>("refiller").ask("describe", {}, ASK),
-    context.ref<DoorProtocol>("listener").ask("describe", {}, ASK),
+    context.ref<ListenerProtocol>("listener").ask("describe", {}, ASK),
     context.ref<CollectorProtocol>("collector").ask("describe", {}, ASK),
   ]);
   const { current: { ring, isFenced }, store, coordinator, hints, news, links, verdict, process } = look;
@@ -78,7 +78,7 @@ export async function status(self: Operator, health: Health): Promise<NodeStatus
     hints,
     process,
     access: { users: access.users.length, ageMs: access.ageMs },
-    connections: { clients: door.clients, peers: links.filter(({ connected }) => connected).length },
+    connections: { clients: listener.clients, peers: links.filter(({ connected }) => connected).length },
     ...figures,
   };
 }

@@ -46,7 +46,7 @@ export class Budget {
   #bytesPerS: number = LIMITS.backgroundBytesPerS;
   #spentBytes = 0;
   /** Bytes that can be transferred now. Negative for some time after a large transfer. */
-  #purse = 0;
+  #availableBytes = 0;
   #filledAt: number;
   #tickedAt: number;
   #timer: Timer | null = null;
@@ -68,7 +68,7 @@ export class Budget {
   /** Takes bytes from the budget, or returns false if that would mean waiting. For work that can be done later. */
   trySpend(sizeBytes: number): boolean {
     this.#tick();
-    if (this.#settings.isPaused || this.#purse < 0 || this.#waiting.length > 0) return false;
+    if (this.#settings.isPaused || this.#availableBytes < 0 || this.#waiting.length > 0) return false;
     this.#take(sizeBytes);
     return true;
   }
@@ -132,19 +132,19 @@ export class Budget {
     this.#timer = null;
     this.#tick();
     if (this.#settings.isPaused) return;
-    while (this.#waiting.length > 0 && this.#purse >= 0) {
+    while (this.#waiting.length > 0 && this.#availableBytes >= 0) {
       const { sizeBytes, go } = this.#waiting.shift()!;
       this.#take(sizeBytes);
       go();
     }
     if (this.#waiting.length === 0) return;
-    const waitMs = Math.min(TICK_MS, 1 + (-this.#purse / this.#bytesPerS) * 1000);
+    const waitMs = Math.min(TICK_MS, 1 + (-this.#availableBytes / this.#bytesPerS) * 1000);
     this.#timer = this.clock.after(waitMs, () => this.#serve());
   }
 
   /** Takes bytes from the budget, even if it has fewer left. Otherwise a large request would never be served. */
   #take(sizeBytes: number): void {
-    this.#purse -= sizeBytes;
+    this.#availableBytes -= sizeBytes;
     this.#spentBytes += sizeBytes;
   }
 
@@ -157,8 +157,8 @@ export class Budget {
       const p99Ms = this.#latencies.p99(this.#tickedAt);
       this.#bytesPerS = this.decide(this.#bytesPerS, p99Ms, this.#pace());
     }
-    this.#purse += this.#bytesPerS * (now - this.#filledAt) / 1000;
-    this.#purse = Math.min(this.#purse, this.#bytesPerS / 10);
+    this.#availableBytes += this.#bytesPerS * (now - this.#filledAt) / 1000;
+    this.#availableBytes = Math.min(this.#availableBytes, this.#bytesPerS / 10);
     this.#filledAt = now;
   }
 }

@@ -2,7 +2,7 @@ import { encodeUtf8 } from "../runtime/bytes.ts";
 import { assert, assertEquals } from "../runtime/testing/assert.ts";
 import { crc32c } from "../runtime/crc32c.ts";
 import { Collection, type Epochs, NO_EPOCHS, type Said, type Trust } from "./collection.ts";
-import { mint } from "../objects/object.ts";
+import { createVersion } from "../objects/object.ts";
 import { merge } from "../objects/merge.ts";
 import { encodeObject } from "../objects/codec.ts";
 import { encodeHash, objectHash } from "../objects/hash.ts";
@@ -29,10 +29,10 @@ function collectionOf(trust: Trust, known: Epochs = NO_EPOCHS, saved: Said[] = [
 /** A tombstone that replaces the version of `objectOf`. */
 function tombstoneOf(text: string) {
   const before = { actor: "cd".repeat(16), counter: 1 };
-  const made = mint(null, write(text, "01", before));
+  const made = createVersion(null, write(text, "01", before));
   assert(made.ok);
   const dot = { actor: "cd".repeat(16), counter: 2 };
-  const outcome = mint(made.object, { ...write(null, "03", dot), context: made.object.clock });
+  const outcome = createVersion(made.object, { ...write(null, "03", dot), context: made.object.clock });
   assert(outcome.ok);
   return outcome.object;
 }
@@ -137,14 +137,14 @@ Deno.test("a late tombstone does not delete a new value of a key whose tombstone
   assert(isDeleted(tombstone));
   // The key was collected, and the same actor writes it again. The actor's counter runs over all keys, so the
   // tombstone does not cover the new dot.
-  const reborn = mint(null, write("new", "04", { actor: "cd".repeat(16), counter: 3 }));
+  const reborn = createVersion(null, write("new", "04", { actor: "cd".repeat(16), counter: 3 }));
   assert(reborn.ok);
   for (const [a, b] of [[reborn.object, tombstone], [tombstone, reborn.object]] as const) {
     const values = merge(a, b).siblings.filter((sibling) => !sibling.tombstone);
     assertEquals(values.map(({ value }) => new TextDecoder().decode(value)), ["new"]);
   }
   // If the counter began again with each new key, as in Riak, the tombstone would delete the new value.
-  const reissued = mint(null, write("new", "04", { actor: "cd".repeat(16), counter: 1 }));
+  const reissued = createVersion(null, write("new", "04", { actor: "cd".repeat(16), counter: 1 }));
   assert(reissued.ok);
   assertEquals(isDeleted(merge(reissued.object, tombstone)), true);
 });
@@ -197,7 +197,7 @@ Deno.test("replica store: a copy that may be outdated is neither sent nor change
     stage.store.tell("loseAll", {});
     await settled();
     await stage.write(objectOf("w", "05".repeat(16)), 2);
-    await stage.mint(stage.now() + 1, 3);
+    await stage.createVersion(stage.now() + 1, 3);
     const held = async () => {
       const answer = await stage.store.ask("inspect", { key: KEY, partition: 0 }, ASK);
       return "object" in answer && answer.object !== null;
@@ -206,10 +206,10 @@ Deno.test("replica store: a copy that may be outdated is neither sent nor change
     assertEquals([sent.ok, await held()], [false, false]);
     stage.store.tell("resolve", { partition: 0, isRebuilt });
     await settled();
-    const later = mint(null, write("x", "06", { actor: "ef".repeat(16), counter: 1 }));
+    const later = createVersion(null, write("x", "06", { actor: "ef".repeat(16), counter: 1 }));
     assert(later.ok);
     await stage.write(encodeObject(later.object), 4);
-    assertEquals(stage.heard, ["1 wrote ok", "2 wrote unavailable", "3 minted unavailable", "4 wrote ok"]);
+    assertEquals(stage.heard, ["1 wrote ok", "2 wrote unavailable", "3 created unavailable", "4 wrote ok"]);
     const { outdated } = await stage.store.ask("listIncomplete", {}, ASK);
     assertEquals([outdated, await held()], [[], true]);
     const keys = await stage.engine().get(0, KEY);
@@ -231,7 +231,7 @@ Deno.test("replica store: a tombstone is removed only if its key was not written
   assertEquals([ok, hashes], [true, [hash]]);
   const asked = { partition: 0, epoch: 1, keys: [{ key: KEY, hash }] };
   assertEquals(await store.ask("remove", { ...asked, epoch: 2 }, ASK), { removed: 0 }, "another ring");
-  await stage.mint(stage.now() + 1, 2);
+  await stage.createVersion(stage.now() + 1, 2);
   assertEquals(await store.ask("remove", asked, ASK), { removed: 0 }, "the key was written again");
   assertEquals((await store.ask("describe", {}, ASK)).tombstones, { known: 0, collected: 0 });
   await stage.stop();

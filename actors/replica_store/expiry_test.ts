@@ -2,7 +2,7 @@ import type { Engine } from "../../storage/engine.ts";
 import { assert, assertEquals } from "../runtime/testing/assert.ts";
 import { fake } from "../runtime/testing/fake.ts";
 import { Expiry } from "./expiry.ts";
-import { mint, type StoredObject } from "../objects/object.ts";
+import { createVersion, type StoredObject } from "../objects/object.ts";
 import { merge } from "../objects/merge.ts";
 import { encodeObject } from "../objects/codec.ts";
 import { Records } from "./records.ts";
@@ -15,7 +15,7 @@ const AGAIN_MS = 30_000;
 /** An object with one value for each of these expiry times. A value with the time `Infinity` never expires. */
 function objectOf(...expires: readonly number[]): StoredObject {
   return expires.map((expiresMs, n) => {
-    const outcome = mint(null, {
+    const outcome = createVersion(null, {
       context: [],
       value: Uint8Array.of(n),
       crc32c: 0,

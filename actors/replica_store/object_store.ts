@@ -14,10 +14,10 @@ import type { Protocol, Ref } from "../runtime/messages.ts";
 import { CommitGroups, type Waiter } from "./commit_groups.ts";
 import type { ReplicaStoreCore } from "./options.ts";
 import type {
-  MintAnswer,
   ReadAnswer,
   ReplicaRead,
   ReplicaWrite,
+  VersionAnswer,
   WriteAnswer,
   WriteRefusal,
 } from "./protocol.ts";
@@ -103,8 +103,8 @@ export class ObjectStore extends Records {
   }
 
   /** Tells this node's coordinator that a version was created, or why no version was created. */
-  answerMint(ticket: number, answer: MintAnswer): void {
-    this.#coordinator(this.node).tell("minted", { ticket, answer });
+  answerCreated(ticket: number, answer: VersionAnswer): void {
+    this.#coordinator(this.node).tell("created", { ticket, answer });
   }
 
   #coordinator(node: NodeId): Ref<CoordinatorProtocol> {

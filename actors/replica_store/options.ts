@@ -8,7 +8,7 @@ import { objectHash } from "../objects/hash.ts";
 import { hasLongHistory, withoutHistory } from "../objects/history.ts";
 import type { EncodedObject, NodeId } from "../objects/ids.ts";
 import { merge } from "../objects/merge.ts";
-import { mint, type StoredObject, verifyValues } from "../objects/object.ts";
+import { createVersion, type StoredObject, verifyValues } from "../objects/object.ts";
 import { isSimple } from "../objects/simple.ts";
 import { HashTree } from "../repair/hash_tree.ts";
 import type { CurrentRing } from "../ring_manager/protocol.ts";
@@ -17,7 +17,7 @@ import { mayDrop } from "./ownership.ts";
 
 /** The pure functions that make the store's decisions. A test can replace one of them to plant a bug. */
 export const REPLICA_STORE_CORE = {
-  mint,
+  createVersion,
   merge,
   verifyValues,
   decodeSeen,
@@ -41,14 +41,14 @@ export interface OpenedStore {
   /** Whether the loss may include old acknowledged writes, and not only the last ones before a crash. */
   readonly isSerious: boolean;
   /** Partitions whose copies may be outdated (`outdated.ts`). */
-  readonly suspects: readonly number[];
+  readonly outdated: readonly number[];
 }
 
 export interface ReplicaStoreOptions {
   readonly node: NodeId;
   open(): Promise<OpenedStore>;
   /** Saves the list of partitions whose copies may be outdated, for the next start. */
-  readonly onSuspects: (partitions: readonly number[]) => Promise<void>;
+  readonly onOutdated: (partitions: readonly number[]) => Promise<void>;
   /** The state of tombstone collection. It decides which objects are too old to be accepted. */
   readonly collection: Collection;
   /** Called when all partitions are complete again. Deletes the saved note that acknowledged writes may be missing. */

@@ -50,13 +50,13 @@ export class Partitions {
     readonly context: ActorContext<ReplicaStoreProtocol>,
     readonly objects: ObjectStore,
     readonly index: KeyIndex,
-    { lossy, isSerious, suspects }: OpenedStore,
+    { lossy, isSerious, outdated }: OpenedStore,
   ) {
     this.#isSerious = isSerious;
     const { ring, isFenced } = options.current();
     this.isFenced = isFenced;
     this.ownership = new Ownership(options.node, ring);
-    this.outdated = new OutdatedCopies(suspects, options.onSuspects);
+    this.outdated = new OutdatedCopies(outdated, options.onOutdated);
     this.incomplete = new IncompletePartitions({
       isOwner: (partition) => this.ownership.has(partition),
       sourcesOf: (of, partition) => sourcesOf(of, partition, options.node),

@@ -124,7 +124,7 @@ export const WRITE_REFUSALS = [
 export type WriteRefusal = typeof WRITE_REFUSALS[number];
 
 /** Asks the coordinator's own replica to create a version from a client's write. */
-export interface Mint extends Placement, Traced {
+export interface VersionRequest extends Placement, Traced {
   readonly key: Uint8Array;
   /** The value to store; null to delete the key. */
   readonly value: Uint8Array | null;
@@ -157,7 +157,7 @@ export interface Mint extends Placement, Traced {
 }
 
 /** `object`: the new object, for the other replicas. `seen`: the versions of the key that the client knows now. */
-export type MintAnswer =
+export type VersionAnswer =
   | ({ readonly ok: true; readonly object: EncodedObject; readonly seen: Seen } & Stamped)
   | {
     readonly ok: false;
@@ -221,8 +221,8 @@ export type ReplicaStoreProtocol = ControlProtocol & {
   read: [ReplicaRead, void];
   /** Merge an object into the stored object. Answered with `coordinator.stored` when the result is durable. */
   write: [ReplicaWrite, void];
-  /** Create a version. Answered with `coordinator.minted`, then with `stored` when durable. Sent only by this node. */
-  mint: [Mint, void];
+  /** Create a version. Answered with `coordinator.created`, then with `stored` when durable. Sent only by this node. */
+  createVersion: [VersionRequest, void];
   /** Use this ring from now on. Sent only by this node. */
   ring: [{ ring: Ring }, void];
   /** Mark all partitions as incomplete, because the data directory may be an old backup. Sent only by this node. */

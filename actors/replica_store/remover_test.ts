@@ -3,7 +3,7 @@ import { TestSide } from "../repair/testing/side.ts";
 import { decodeUtf8, encodeUtf8 } from "../runtime/bytes.ts";
 import { assert, assertEquals } from "../runtime/testing/assert.ts";
 import { fake } from "../runtime/testing/fake.ts";
-import { mint, type StoredObject, verifyValues } from "../objects/object.ts";
+import { createVersion, type StoredObject, verifyValues } from "../objects/object.ts";
 import { decodeObject, encodeObject } from "../objects/codec.ts";
 import { encodeHash, objectHash } from "../objects/hash.ts";
 import { crc32c } from "../runtime/crc32c.ts";
@@ -22,9 +22,9 @@ const GARBAGE = encodeUtf8("not an object");
 function tombstoneOf(counter: number): EncodedObject {
   const dot = { actor: "0d".repeat(16), counter };
   const write = { context: [], value: null, crc32c: 0, requestId: "0e".repeat(16), wallMs: 1, dot };
-  const minted = mint(null, write);
-  assert(minted.ok);
-  return encodeObject(minted.object);
+  const created = createVersion(null, write);
+  assert(created.ok);
+  return encodeObject(created.object);
 }
 
 /** A key, and the hash of {@link TOMBSTONE} under this key. */
@@ -130,9 +130,16 @@ function overwritten(times: number): StoredObject {
     const id = `${n}`.padStart(32, "0");
     const [value, dot] = [Uint8Array.of(n), { actor: id, counter: n }];
     const context = object?.clock ?? [];
-    const minted = mint(object, { context, value, crc32c: crc32c(value), requestId: id, wallMs: n, dot });
-    assert(minted.ok);
-    object = minted.object;
+    const created = createVersion(object, {
+      context,
+      value,
+      crc32c: crc32c(value),
+      requestId: id,
+      wallMs: n,
+      dot,
+    });
+    assert(created.ok);
+    object = created.object;
   }
   return object!;
 }

@@ -1,6 +1,6 @@
 /**
  * The replica store holds this node's copies of partitions, in one engine. It creates versions from client writes
- * (`mint`), merges objects that coordinators send (`write`), and answers reads.
+ * (`createVersion`), merges objects that coordinators send (`write`), and answers reads.
  *
  * Other modules do parts of the work: `version_creator.ts` creates versions, `object_store.ts` reads and writes the
  * engine, `partitions.ts` knows which copies are complete and up to date, and `key_index.ts` has an index of the keys.
@@ -99,7 +99,7 @@ class ReplicaStore {
     return {
       read: (body) => this.#onRead(tracer.follow("read the replica", body)),
       write: (body) => this.#onWrite(tracer.follow("write the replica", body)),
-      mint: (body) => this.#creator.create(tracer.follow("create the version", body), this.#storage),
+      createVersion: (body) => this.#creator.create(tracer.follow("create the version", body), this.#storage),
       ring: ({ ring }) => partitions.takeRing(ring),
       inspect: ({ key, partition }) => this.#inspect(partition, key),
       progress: () => partitions.progress(),
@@ -215,7 +215,7 @@ class ReplicaStore {
     if (!ownership.isMisplaced(request)) return null;
     const { epoch } = ownership.ring;
     if (request.epoch < epoch) {
-      this.context.ref<RingManagerProtocol>("ring_manager").tell("teach", { node: request.from });
+      this.context.ref<RingManagerProtocol>("ring_manager").tell("sendRing", { node: request.from });
     }
     return { code: "wrong-epoch", epoch };
   }

@@ -2,7 +2,7 @@ import { type Engine, EngineError } from "../../storage/engine.ts";
 import { encodeUtf8, equalBytes } from "../runtime/bytes.ts";
 import { crc32c } from "../runtime/crc32c.ts";
 import { assert, assertEquals } from "../runtime/testing/assert.ts";
-import { mint } from "../objects/object.ts";
+import { createVersion } from "../objects/object.ts";
 import { merge } from "../objects/merge.ts";
 import { decodeObject, encodeObject } from "../objects/codec.ts";
 import type { ReplicaStoreCore } from "./options.ts";
@@ -82,10 +82,10 @@ Deno.test("replica store: a repeated write is acknowledged when the first one be
 Deno.test("replica store: after the deadline, a read gets no answer and a write creates no version", async () => {
   const store = await storeStage();
   await store.read(store.now(), 1);
-  await store.mint(store.now(), 2);
+  await store.createVersion(store.now(), 2);
   await store.read(store.now() + 1, 3);
-  await store.mint(store.now() + 1, 4);
-  assertEquals(store.heard, ["2 minted unavailable", "3 read ok", "4 minted ok", "4 wrote ok"]);
+  await store.createVersion(store.now() + 1, 4);
+  assertEquals(store.heard, ["2 created unavailable", "3 read ok", "4 created ok", "4 wrote ok"]);
   await store.stop();
 });
 
@@ -94,13 +94,13 @@ Deno.test("replica store: if a write is already stored and its retry hits a full
   const full = new EngineError("full", "full: no space");
   await stage.write(objectOf("v", REQUEST), 1);
   stage.fail(full, () => Promise.reject(full));
-  await stage.mint(stage.now() + 1, 2);
-  assertEquals(stage.heard, ["1 wrote ok", "2 minted unavailable, in doubt"]);
+  await stage.createVersion(stage.now() + 1, 2);
+  assertEquals(stage.heard, ["1 wrote ok", "2 created unavailable, in doubt"]);
   await stage.stop();
   const other = await storeStage();
   other.fail(full, () => Promise.reject(full));
-  await other.mint(other.now() + 1, 3);
-  assertEquals(other.heard, ["3 minted unavailable"]);
+  await other.createVersion(other.now() + 1, 3);
+  assertEquals(other.heard, ["3 created unavailable"]);
   await other.stop();
 });
 
@@ -141,10 +141,10 @@ for (const [what, damage] of Object.entries(DAMAGES)) {
   });
 
   Deno.test(`replica store: if a request finds a record ${what}, the partition counts as incomplete`, async () => {
-    for (const find of ["mint", "inspect"] as const) {
+    for (const find of ["createVersion", "inspect"] as const) {
       const stage = await storeStage({ others: OTHERS });
       await damage(stage);
-      if (find === "mint") await stage.mint(stage.now() + 1, 1);
+      if (find === "createVersion") await stage.createVersion(stage.now() + 1, 1);
       else {
         const found = await stage.store.ask("inspect", { partition: 0, key: KEY }, ASK);
         assertEquals(found, { ok: false, code: "unreadable" });
@@ -186,7 +186,7 @@ Deno.test("replica store: an engine that fails or is closed does not crash the s
     const merged = await store.ask("treeMerge", { ...HERE, entries, stamp: 0 }, ASK);
     await stage.write(objectOf("v"), 1);
     await stage.read(stage.now() + 1, 2);
-    await stage.mint(stage.now() + 1, 3);
+    await stage.createVersion(stage.now() + 1, 3);
     store.tell("refilled", loss!);
     await settled();
     const answer = object.ok ? "ok" : object.code;
@@ -204,7 +204,7 @@ Deno.test("replica store: an engine that fails or is closed does not crash the s
   Object.assign(engine, { get, scan, sync });
   await engine.close();
   await everything("unreadable false 0 refused");
-  assertEquals(stage.heard.filter((line) => / (wrote|minted|read) unreadable/.test(line)).length, 9);
+  assertEquals(stage.heard.filter((line) => / (wrote|created|read) unreadable/.test(line)).length, 9);
   const { alarms, notWhole } = await store.ask("describe", {}, ASK);
   // A disk that cannot be read raises no alarm, and all four partitions are still incomplete.
   assertEquals([alarms, notWhole], [0, 4]);
@@ -253,9 +253,14 @@ function objectWith(sizeBytes: number | null, expiresMs?: number): EncodedObject
     crc32c: value === null ? 0 : crc32c(value),
     requestId: "0e".repeat(16),
   };
-  const minted = mint(null, { ...write, wallMs: 1, dot, ...(expiresMs !== undefined && { expiresMs }) });
-  assert(minted.ok);
-  return encodeObject(minted.object);
+  const created = createVersion(null, {
+    ...write,
+    wallMs: 1,
+    dot,
+    ...(expiresMs !== undefined && { expiresMs }),
+  });
+  assert(created.ok);
+  return encodeObject(created.object);
 }
 
 Deno.test("replica store: a node that sends a request with an older ring is sent the current ring", async () => {
@@ -272,7 +277,7 @@ Deno.test("replica store: a node that sends a request with an older ring is sent
     from: OTHERS[1]!,
   });
   await settled();
-  assertEquals(stage.told.filter((line) => line !== "refill"), OTHERS.map((node) => `teach ${node}`));
+  assertEquals(stage.told.filter((line) => line !== "refill"), OTHERS.map((node) => `sendRing ${node}`));
   await stage.stop();
 });
 

@@ -3,7 +3,7 @@ import { plan } from "../ring_manager/plan.ts";
 import { createRing, type RingChange } from "../ring_manager/ring.ts";
 import { crc32c } from "../runtime/crc32c.ts";
 import { assert, assertEquals } from "../runtime/testing/assert.ts";
-import { mint } from "../objects/object.ts";
+import { createVersion } from "../objects/object.ts";
 import { encodeObject } from "../objects/codec.ts";
 import { KEY, NODE, objectOf, settled, type StoreStage, storeStage } from "./testing/store_stage.ts";
 
@@ -31,9 +31,9 @@ const LOSSES: Readonly<Record<string, (stage: StoreStage) => unknown>> = {
     const dot = { actor: await actorOf(stage), counter: 9 };
     const value = Uint8Array.of(1);
     const write = { context: [], value, crc32c: crc32c(value), requestId: "07".repeat(16), wallMs: 1, dot };
-    const minted = mint(null, write);
-    assert(minted.ok);
-    await stage.write(encodeObject(minted.object), 2);
+    const created = createVersion(null, write);
+    assert(created.ok);
+    await stage.write(encodeObject(created.object), 2);
     assertEquals(stage.heard.at(-1), "2 wrote future-dot");
   },
 };
@@ -57,8 +57,8 @@ Deno.test("replica store: a request with an older ring is refused if the owners 
   assertEquals((await stage.store.ask("progress", {}, ASK)).epoch, 3);
   await stage.write(objectOf("v"), 1);
   await stage.read(stage.now() + 1, 2);
-  await stage.mint(stage.now() + 1, 3);
-  assertEquals(stage.heard, ["1 wrote wrong-epoch", "2 read wrong-epoch", "3 minted wrong-epoch"]);
+  await stage.createVersion(stage.now() + 1, 3);
+  assertEquals(stage.heard, ["1 wrote wrong-epoch", "2 read wrong-epoch", "3 created wrong-epoch"]);
   assertEquals(await stage.engine().get(0, KEY), null);
   await stage.stop();
 });
@@ -91,18 +91,18 @@ Deno.test("replica store: it blocks client writes on request, but only if it is 
   const empty = await storeStage({ others: OTHERS });
   const raise = { raised: true, ifEmpty: true };
   assertEquals(await empty.store.ask("fence", raise, ASK), { holdsData: false });
-  await empty.mint(empty.now() + 1, 1);
+  await empty.createVersion(empty.now() + 1, 1);
   await empty.read(empty.now() + 1, 2);
   await empty.store.ask("fence", { raised: false, ifEmpty: false }, ASK);
-  await empty.mint(empty.now() + 1, 3);
-  assertEquals(empty.heard.slice(0, 3), ["1 minted ring-changing", "2 read not-whole", "3 minted ok"]);
+  await empty.createVersion(empty.now() + 1, 3);
+  assertEquals(empty.heard.slice(0, 3), ["1 created ring-changing", "2 read not-whole", "3 created ok"]);
   await empty.stop();
 
   const full = await storeStage({ others: OTHERS });
   await full.write(objectOf("v"), 1);
   assertEquals(await full.store.ask("fence", raise, ASK), { holdsData: true });
-  await full.mint(full.now() + 1, 2);
-  assertEquals(full.heard.slice(0, 2), ["1 wrote ok", "2 minted ok"]);
+  await full.createVersion(full.now() + 1, 2);
+  assertEquals(full.heard.slice(0, 2), ["1 wrote ok", "2 created ok"]);
   await full.stop();
 });
 

@@ -1,7 +1,7 @@
 import type { Change, Damage } from "../../storage/engine.ts";
 import { encodeUtf8 } from "../runtime/bytes.ts";
 import { assert, assertEquals } from "../runtime/testing/assert.ts";
-import { mint } from "../objects/object.ts";
+import { createVersion } from "../objects/object.ts";
 import { encodeObject } from "../objects/codec.ts";
 import type { EncodedObject } from "../objects/ids.ts";
 import { KEY, objectOf, storeStage } from "./testing/store_stage.ts";
@@ -16,7 +16,7 @@ function heldOf(count: number, record: EncodedObject): Change[] {
 
 function tombstone(): EncodedObject {
   const dot = { actor: "0d".repeat(16), counter: 1 };
-  const minted = mint(null, {
+  const created = createVersion(null, {
     context: [],
     value: null,
     crc32c: 0,
@@ -24,8 +24,8 @@ function tombstone(): EncodedObject {
     wallMs: 1,
     dot,
   });
-  assert(minted.ok);
-  return encodeObject(minted.object);
+  assert(created.ok);
+  return encodeObject(created.object);
 }
 
 Deno.test("replica store: it has a new id after each start", async () => {

@@ -17,7 +17,7 @@ import type { Clock as Time } from "../runtime/environment.ts";
 import type { Waiter } from "./commit_groups.ts";
 import type { ObjectStore } from "./object_store.ts";
 import type { ReplicaStoreCore, ReplicaStoreOptions } from "./options.ts";
-import type { Mint, MintAnswer, Placement, WriteRefusal } from "./protocol.ts";
+import type { Placement, VersionAnswer, VersionRequest, WriteRefusal } from "./protocol.ts";
 import type { RecordTrouble } from "./records.ts";
 
 /** The place where the versions of a key are stored: the replica store, or the hints for one node. */
@@ -25,9 +25,9 @@ export interface KeyStorage {
   /** The number of the present tombstone collection round. It is sent with each new version: see `collection.ts`. */
   stamp(): number;
   /** Returns the record of the key, null if there is none, or why it cannot be read. */
-  read(body: Mint): EncodedObject | null | RecordTrouble;
+  read(body: VersionRequest): EncodedObject | null | RecordTrouble;
   /** Stores a version, and answers `waiter` when it is durable. Returns null, or why the store refuses the version. */
-  write(body: Mint, version: Version, waiter: Waiter): WriteRefusal | null;
+  write(body: VersionRequest, version: Version, waiter: Waiter): WriteRefusal | null;
 }
 
 /** The object of a key after a write, and its record. */
@@ -41,8 +41,8 @@ export interface Version {
 
 export interface CreatorOptions
   extends Pick<ReplicaStoreOptions, "node" | "conflicts" | "wallMs" | "refusing"> {
-  readonly core: Pick<ReplicaStoreCore, "mint" | "decodeSeen">;
-  readonly store: Pick<ObjectStore, "dots" | "decode" | "renewIfAhead" | "answerMint">;
+  readonly core: Pick<ReplicaStoreCore, "createVersion" | "decodeSeen">;
+  readonly store: Pick<ObjectStore, "dots" | "decode" | "renewIfAhead" | "answerCreated">;
   readonly clock: Time;
   ring(): Ring;
   /** Whether client writes are refused until the members have agreed on the next ring. */
@@ -55,7 +55,7 @@ export interface CreatorOptions
   onDamaged(partition: number): Promise<boolean>;
 }
 
-type Refusal = MintAnswer & { readonly ok: false };
+type Refusal = VersionAnswer & { readonly ok: false };
 
 export class VersionCreator {
   /** With the policy `last-write-wins`: how many values were replaced by writes of clients that had not read them. */
@@ -64,7 +64,7 @@ export class VersionCreator {
   constructor(readonly options: CreatorOptions) {}
 
   /** Creates a version from a client write, and answers the coordinator. */
-  create(body: Mint, storage: KeyStorage): void | Promise<void> {
+  create(body: VersionRequest, storage: KeyStorage): void | Promise<void> {
     const refused = this.#refusalOf(body);
     if (refused !== null) return this.#refuse(body, ...refused);
     const { core, store, ring } = this.options;
@@ -84,7 +84,7 @@ export class VersionCreator {
   }
 
   /** Returns why this store cannot create any version now; null if it can. */
-  #refusalOf(body: Mint): [Refusal["code"], message: string] | null {
+  #refusalOf(body: VersionRequest): [Refusal["code"], message: string] | null {
     const { clock, isMisplaced, refusing, isFenced, isBarred } = this.options;
     if (clock.now() >= body.deadline) {
       return ["unavailable", "the deadline passed before a version was created"];
@@ -97,7 +97,12 @@ export class VersionCreator {
     return ["unavailable", "this node does not know yet whether its copy of the partition is outdated"];
   }
 
-  #merge(body: Mint, given: Seen, local: EncodedObject | null, storage: KeyStorage): void | Promise<void> {
+  #merge(
+    body: VersionRequest,
+    given: Seen,
+    local: EncodedObject | null,
+    storage: KeyStorage,
+  ): void | Promise<void> {
     const { core, store, clock, node, conflicts, onDamaged } = this.options;
     const { dots } = store;
     const { partition, requestId, ticket, span, adds, ageMs } = body;
@@ -117,7 +122,7 @@ export class VersionCreator {
       return this.#refuse(body, "unavailable", "this node does not know the cluster's time yet");
     }
     const needsTime = adds || ageMs !== undefined;
-    const minted = core.mint(held, {
+    const created = core.createVersion(held, {
       context: replacedBy(conflicts, context, held),
       own,
       tally: seen.tally,
@@ -132,12 +137,12 @@ export class VersionCreator {
       nowMs: needsTime ? this.options.wallMs() ?? -Infinity : undefined,
       dot: dots.next(),
     });
-    if (!minted.ok) {
-      if (minted.code === "future-dot") store.renewIfAhead(held?.clock ?? context);
-      return this.#refuse(body, minted.code, minted.message);
+    if (!created.ok) {
+      if (created.code === "future-dot") store.renewIfAhead(held?.clock ?? context);
+      return this.#refuse(body, created.code, created.message);
     }
     dots.issued++;
-    const { applied, object } = minted;
+    const { applied, object } = created;
     const record = applied ? encodeObject(object) : local ?? encodeObject(object);
     const refusal = storage.write(body, { object, record, before: local }, { ticket, from: node, span });
     if (refusal !== null) {
@@ -146,18 +151,18 @@ export class VersionCreator {
     if (applied && !adds) this.overwritten += unseen(conflicts, seen, held);
     // A repeated write (`applied` is false) replaced nothing now, so build the client's new context on the one it sent.
     const newSeen = seenAfter(object, applied ? seen : given, requestId);
-    store.answerMint(ticket, { ok: true, object: record, stamp: storage.stamp(), seen: newSeen });
+    store.answerCreated(ticket, { ok: true, object: record, stamp: storage.stamp(), seen: newSeen });
   }
 
   /** Returns when the value expires: undefined if never, null if this node does not know the current time yet. */
-  #expiryOf({ value, ttlMs, expiresMs }: Mint): number | undefined | null {
+  #expiryOf({ value, ttlMs, expiresMs }: VersionRequest): number | undefined | null {
     if (ttlMs === undefined || value === null) return expiresMs;
     const nowMs = this.options.wallMs();
     return nowMs === null ? null : nowMs + ttlMs;
   }
 
-  #refuse({ ticket, span }: Mint, code: Refusal["code"], message: string, definite = true): void {
+  #refuse({ ticket, span }: VersionRequest, code: Refusal["code"], message: string, definite = true): void {
     span?.end(code);
-    this.options.store.answerMint(ticket, { ok: false, code, message, definite });
+    this.options.store.answerCreated(ticket, { ok: false, code, message, definite });
   }
 }

@@ -6,9 +6,9 @@ import type { Dot } from "../objects/clock.ts";
 import { decodeSeen, encodeContext } from "../objects/context.ts";
 import { Dots } from "../objects/dots.ts";
 import { type CreatorOptions, type KeyStorage, VersionCreator } from "./version_creator.ts";
-import { mint as mintObject, type StoredObject } from "../objects/object.ts";
+import { createVersion as createObject, type StoredObject } from "../objects/object.ts";
 import { decodeObject, encodeObject } from "../objects/codec.ts";
-import type { Mint, MintAnswer, WriteRefusal } from "./protocol.ts";
+import type { VersionAnswer, VersionRequest, WriteRefusal } from "./protocol.ts";
 import type { EncodedObject } from "../objects/ids.ts";
 import { KEY, objectOf, settled, storeStage } from "./testing/store_stage.ts";
 
@@ -18,21 +18,24 @@ const DOT: Dot = { actor: "cd".repeat(16), counter: 1 };
 Deno.test("version creator: a replica must first fetch the writes that it lacks and the client has seen", async () => {
   const stage = await storeStage();
   let ticket = 0;
-  const mint = async (context: Uint8Array, caughtUp = false) => {
+  const createVersion = async (context: Uint8Array, caughtUp = false) => {
     const value = encodeUtf8(`${++ticket}`);
     const write = { value, crc32c: crc32c(value), context, requestId: ticket.toString(16).padStart(32, "0") };
     const place = { key: KEY, partition: 0, epoch: 1, deadline: stage.now() + 1, ticket };
-    stage.store.tell("mint", { ...place, ...write, caughtUp });
+    stage.store.tell("createVersion", { ...place, ...write, caughtUp });
     await settled();
-    return stage.heard.find((line) => line.startsWith(`${ticket} minted`));
+    return stage.heard.find((line) => line.startsWith(`${ticket} created`));
   };
   const clusterId = "ef".repeat(16);
   const seen = encodeContext({ clock: [DOT] }, KEY, clusterId);
   const own = encodeContext({ clock: [], own: DOT }, KEY, clusterId); // only the client's own last write
-  assertEquals([await mint(seen), await mint(own)], ["1 minted behind", "2 minted behind"]);
-  assertEquals(await mint(own, true), "3 minted ok");
+  assertEquals([await createVersion(seen), await createVersion(own)], [
+    "1 created behind",
+    "2 created behind",
+  ]);
+  assertEquals(await createVersion(own, true), "3 created ok");
   await stage.write(objectOf("v"), 100);
-  assertEquals([await mint(own), await mint(seen)], ["4 minted ok", "5 minted ok"]);
+  assertEquals([await createVersion(own), await createVersion(seen)], ["4 created ok", "5 created ok"]);
   await stage.stop();
 });
 
@@ -43,22 +46,22 @@ const NOW_MS = 10;
 /**
  * Create a version in a store that holds `local`. Returns the answer, the calls to the store, and what was written.
  */
-async function mintAt(
+async function createAt(
   local: EncodedObject | null,
-  write: Partial<Mint> = {},
+  write: Partial<VersionRequest> = {},
   more: Partial<CreatorOptions> & { readonly refusal?: WriteRefusal } = {},
-): Promise<{ answer: MintAnswer; told: string[]; written: StoredObject[] }> {
+): Promise<{ answer: VersionAnswer; told: string[]; written: StoredObject[] }> {
   const told: string[] = [];
   const written: StoredObject[] = [];
-  const answers: MintAnswer[] = [];
+  const answers: VersionAnswer[] = [];
   const dots = new Dots(() => "ab".repeat(16));
   const creator = new VersionCreator({
-    core: { mint: mintObject, decodeSeen },
+    core: { createVersion: createObject, decodeSeen },
     store: {
       dots,
       decode: (record) => record.length > 9 ? decodeObject(record) : null,
       renewIfAhead: (clock) => dots.isAhead(clock) && told.push("future dot") > 0,
-      answerMint: (_, answer) => void answers.push(answer),
+      answerCreated: (_, answer) => void answers.push(answer),
     },
     clock: { now: () => NOW_MS, wall: () => 1_000 } as CreatorOptions["clock"],
     node: "ab".repeat(16),
@@ -99,8 +102,8 @@ Deno.test("version creator: every refusal of a write has its error code, and not
   const own = encodeContext({ clock: [{ actor: "ab".repeat(16), counter: 1 }] }, KEY, CLUSTER);
   const refusals: [
     code: string,
-    write: Partial<Mint>,
-    more?: Parameters<typeof mintAt>[2],
+    write: Partial<VersionRequest>,
+    more?: Parameters<typeof createAt>[2],
     told?: string[],
   ][] = [
     ["unavailable", { deadline: NOW_MS }],
@@ -114,43 +117,43 @@ Deno.test("version creator: every refusal of a write has its error code, and not
     ["overloaded", {}, { refusal: "overloaded" }],
   ];
   for (const [code, write, more, expected = []] of refusals) {
-    const { answer, told, written } = await mintAt(null, write, more);
+    const { answer, told, written } = await createAt(null, write, more);
     assertEquals([answer.ok ? "ok" : answer.code, told, written], [code, expected, []]);
   }
 });
 
 Deno.test("version creator: a damaged record is reported, and no version is created", async () => {
-  const { answer, told } = await mintAt(encodeUtf8("rotten") as EncodedObject);
+  const { answer, told } = await createAt(encodeUtf8("rotten") as EncodedObject);
   assertEquals([answer.ok ? "ok" : answer.code, told], ["unreadable", ["damaged"]]);
 });
 
 Deno.test("version creator: a new version becomes a sibling of the values that the client has not seen", async () => {
-  const { answer, told, written: [object] } = await mintAt(objectOf("held"));
+  const { answer, told, written: [object] } = await createAt(objectOf("held"));
   assert(answer.ok);
   assertEquals([answer.stamp, told, object!.siblings.length], [3, ["stored", "another"], 2]);
-  assertEquals((await mintAt(null)).told, ["stored", "first"]);
+  assertEquals((await createAt(null)).told, ["stored", "first"]);
 });
 
 Deno.test("version creator: a write that is already stored is acknowledged, and creates no new version", async () => {
   const requestId = "01".repeat(16);
   const held = objectOf("held", requestId);
-  const { answer: again, told, written } = await mintAt(held, { requestId });
+  const { answer: again, told, written } = await createAt(held, { requestId });
   assertEquals([again.ok, told, written], [true, ["stored"], [decodeObject(held)]]);
-  const { answer } = await mintAt(held, { requestId }, { refusal: "overloaded" });
+  const { answer } = await createAt(held, { requestId }, { refusal: "overloaded" });
   assertEquals(answer.ok || answer.definite, false, "it may be on the disk");
 });
 
 Deno.test("version creator: a retried overwrite returns a context that does not cover later writes", async () => {
   const requestId = "01".repeat(16);
-  const { written: [both] } = await mintAt(objectOf("held", requestId));
-  const { answer } = await mintAt(encodeObject(both!), { requestId, replace: true });
+  const { written: [both] } = await createAt(objectOf("held", requestId));
+  const { answer } = await createAt(encodeObject(both!), { requestId, replace: true });
   assert(answer.ok);
   assertEquals(answer.seen, { clock: [], own: DOT });
 });
 
 Deno.test("version creator: expiry times use the common clock of the members, and tombstones never expire", async () => {
-  const expiryOf = async (write: Partial<Mint>) =>
-    (await mintAt(null, write)).written[0]!.siblings[0]!.expiresMs;
+  const expiryOf = async (write: Partial<VersionRequest>) =>
+    (await createAt(null, write)).written[0]!.siblings[0]!.expiresMs;
   assertEquals(await expiryOf({}), undefined);
   assertEquals(await expiryOf({ ttlMs: 5 }), 2_005);
   assertEquals(await expiryOf({ expiresMs: 7_000 }), 7_000);

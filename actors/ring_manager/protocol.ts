@@ -28,7 +28,7 @@ export const RING_MANAGER_MESSAGES = {
 export type RingManagerProtocol = ProtocolOf<typeof RING_MANAGER_MESSAGES> & {
   current: [Record<never, never>, CurrentRing];
   /** Send this node's ring to a member that seems to have an older one. Sent only by this node. */
-  teach: [{ node: NodeId }, void];
+  sendRing: [{ node: NodeId }, void];
   /** Replace this node's ring by the ring of the cluster that it joins. Sent only by this node. */
   install: [{ ring: Uint8Array }, { readonly ok: true } | Refusal];
   /** Make the replica store block or accept client writes, as the vote requires. Sent only by this node. */

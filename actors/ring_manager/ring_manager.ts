@@ -87,7 +87,7 @@ class RingManager {
   handlers(): Handlers<RingManagerProtocol> {
     return {
       current: () => this.#current(),
-      teach: ({ node }) => {
+      sendRing: ({ node }) => {
         const ring = encodeRing(this.#vote.ring);
         this.context.ref<RingManagerProtocol>({ node, actor: "ring_manager" }).tell("learn", { ring });
       },

@@ -225,7 +225,7 @@ Deno.test("ring manager: it sends the ring to the other actors of its node at it
 Deno.test("ring manager: it sends its ring to a member that has an older one", async () => {
   const { ref, told, stop } = await begin();
   await told();
-  ref.tell("teach", { node: OTHER });
+  ref.tell("sendRing", { node: OTHER });
   assertEquals(await told(), ["learn true ring"]);
   await stop();
 });

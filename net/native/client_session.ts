@@ -142,9 +142,9 @@ export class ClientSession {
     const request = {
       ...body,
       context: opened,
-      // Clients may not set `forwarded` and `fallback`: only coordinators forward writes.
+      // Clients may not set `forwarded` and `asStandIn`: only coordinators forward writes.
       forwarded: false,
-      fallback: false,
+      asStandIn: false,
       origin: this.owner.address,
       ticket,
       deadline,

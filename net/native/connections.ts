@@ -57,7 +57,7 @@ export class Connections {
   readonly #clients = new Map<Channel, ClientSession>();
   readonly #peers = new Map<NodeId, PeerSession>();
   /** When this node, as the only member of its cluster, first refused a node of another cluster. */
-  #courtedSince: number | null = null;
+  #contactedSince: number | null = null;
   /** This node's state and the list of members, as last sent to the clients, in JSON. */
   #told = "";
 
@@ -280,8 +280,8 @@ export class Connections {
   #mayBeJoining(): boolean {
     if (this.options.about?.().members.length !== 1) return false;
     const now = this.context.environment.clock.now();
-    this.#courtedSince ??= now;
-    return now - this.#courtedSince < JOINING_MS;
+    this.#contactedSince ??= now;
+    return now - this.#contactedSince < JOINING_MS;
   }
 
   async #refuse(channel: Channel, { facts }: Hello, refused: Refused): Promise<void> {

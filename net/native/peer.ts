@@ -1,6 +1,6 @@
 /** The connection to one member. `peers.ts` explains when it is opened. */
 
-import type { ProcessLife } from "../../actors/node/lives.ts";
+import type { ProcessStart } from "../../actors/node/starts.ts";
 import type { NodeId } from "../../actors/objects/ids.ts";
 import type { ActorContext } from "../../actors/runtime/actor.ts";
 import { type Connection, NetworkError, type Timer } from "../../actors/runtime/environment.ts";
@@ -36,7 +36,7 @@ export interface PeerOptions {
   /** Called with what a member tells about itself, even if another member was expected at that address. */
   readonly onIntroduced?: (facts: Facts) => void;
   /** Called when a connection opens, breaks or is refused. `forgotten`: a start of this node that its disk lacks. */
-  readonly onPeer?: (node: NodeId, event: PeerEvent, code?: string, forgotten?: ProcessLife | null) => void;
+  readonly onPeer?: (node: NodeId, event: PeerEvent, code?: string, forgotten?: ProcessStart | null) => void;
 }
 
 /** Keeps a connection to one member, even if the member restarts or moves to another address. */
@@ -221,7 +221,7 @@ export class Peer {
     this.options.onPeer?.(this.node, "connected");
   }
 
-  #onLost(event: PeerEvent, code?: string, forgotten?: ProcessLife | null): void {
+  #onLost(event: PeerEvent, code?: string, forgotten?: ProcessStart | null): void {
     this.#lose(this.#early?.length ?? 0);
     this.#early = null;
     if (this.#closed || this.#parting) return;

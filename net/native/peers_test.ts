@@ -100,7 +100,7 @@ Deno.test("a control message of an unregistered type is neither sent nor deliver
   const channel = new Channel(await dial(simulation, 2), simulation.environment("c").clock);
   await simulation.complete(greet(channel, { ...a!.facts, nodeId: idOf(3) }));
   const control = { to: "echo", from: "echo", body: { n: 1 } };
-  const replica = { to: "replica_store", kind: "mint", from: "", body: {} };
+  const replica = { to: "replica_store", kind: "createVersion", from: "", body: {} };
   for (const kind of ["local", "constructor", "__proto__", ""]) {
     channel.send(CONTROL, { number: 0 }, { ...control, kind });
   }

@@ -122,7 +122,7 @@ export class TestNode {
       n: ring.n,
       hash: HASH_NAME,
       epoch: ring.epoch,
-      lifeForgottenBy: () => null,
+      startForgottenBy: () => null,
       isRemoved: () => false,
       isMember: (id) => ring.members.some((member) => member.id === id),
       ...facts,

@@ -138,13 +138,13 @@ const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
         ...{ w: u8, requestId: hex(16), forwarded: fc.boolean() },
       }),
       standIns,
-      fc.constantFrom({}, { fallback: true }, { replace: true, expiresMs: 7 }, { again: true, ttlMs: 9 }, {
+      fc.constantFrom({}, { asStandIn: true }, { replace: true, expiresMs: 7 }, { again: true, ttlMs: 9 }, {
         adds: true,
       }, {
         contentType: "text/html",
         ageMs: 5,
       }),
-    ).map(([body, said, fallback]) => ({ ...body, ...said, ...fallback })),
+    ).map(([body, said, asStandIn]) => ({ ...body, ...said, ...asStandIn })),
   ],
   [
     GOT,

@@ -6,7 +6,7 @@ import { parseAddress } from "../../actors/runtime/address.ts";
 import { Channel } from "./channel.ts";
 import { WireError } from "./frame.ts";
 import type { Facts, NodeFacts, Version } from "../../actors/node/facts.ts";
-import type { ProcessLife } from "../../actors/node/lives.ts";
+import type { ProcessStart } from "../../actors/node/starts.ts";
 import { HELLO, PROTOCOL_VERSION, REFUSED, WELCOME } from "./messages/handshake.ts";
 import { readMessage } from "./messages/message.ts";
 
@@ -20,7 +20,7 @@ export class HandshakeRefused extends WireError {
    * @param message for people
    * @param forgotten an earlier start of this node that only the other side remembers; null if there is none
    */
-  constructor(readonly refusal: string, message: string, readonly forgotten: ProcessLife | null = null) {
+  constructor(readonly refusal: string, message: string, readonly forgotten: ProcessStart | null = null) {
     super("refused", `${refusal}: ${message}`);
   }
 }

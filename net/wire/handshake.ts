@@ -49,7 +49,7 @@ export function validatePeer(theirs: Facts, own: NodeFacts): Refused | null {
     const message = `node ${theirs.nodeId} is not in the ring of epoch ${own.epoch}`;
     return { code: "not-a-member", message };
   }
-  const forgotten = own.lifeForgottenBy(theirs);
+  const forgotten = own.startForgottenBy(theirs);
   if (forgotten === null) return null;
   const message =
     `node ${theirs.nodeId} has forgotten its start number ${forgotten.life}: its data directory is an older copy`;

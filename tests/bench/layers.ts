@@ -1,7 +1,7 @@
 /** Measures the time of each layer of a request, one after the other, in a single process. */
 
 import { encodeContext } from "../../actors/objects/context.ts";
-import { mint, type StoredObject, verifyValues } from "../../actors/objects/object.ts";
+import { createVersion, type StoredObject, verifyValues } from "../../actors/objects/object.ts";
 import { merge } from "../../actors/objects/merge.ts";
 import { decodeObject, encodeObject } from "../../actors/objects/codec.ts";
 import { claim } from "../../actors/ring_manager/claim.ts";
@@ -144,9 +144,9 @@ function timeMessages(value: Uint8Array): Row[] {
 
 /** An object with one value. */
 function written(value: Uint8Array, actor = ACTOR): StoredObject {
-  const minted = mint(null, write(value, actor, 1));
-  if (!minted.ok) throw new Error(minted.message);
-  return minted.object;
+  const created = createVersion(null, write(value, actor, 1));
+  if (!created.ok) throw new Error(created.message);
+  return created.object;
 }
 
 function write(value: Uint8Array, actor: string, counter: number) {
@@ -159,8 +159,8 @@ function timeObjects(value: Uint8Array): Row[] {
   const bytes = encodeObject(mine);
   const replacing = { ...write(value, ACTOR, 2), context: mine.clock, requestId: "1f".repeat(16) };
   return [
-    ["mint a new key", time(() => mint(null, write(value, ACTOR, 1)))],
-    ["mint over a value seen", time(() => mint(mine, replacing))],
+    ["createVersion a new key", time(() => createVersion(null, write(value, ACTOR, 1)))],
+    ["createVersion over a value seen", time(() => createVersion(mine, replacing))],
     ["encode", time(() => encodeObject(mine))],
     ["decode", time(() => decodeObject(bytes))],
     ["merge two", time(() => merge(mine, theirs))],

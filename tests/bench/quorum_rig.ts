@@ -138,7 +138,7 @@ async function startNode(node: string, answers: Answers): Promise<ActorSystem> {
   const open = async () => {
     const options = { ...environment, directory: "unused", sync: "never" as const, persist: false };
     const engine = await openMemoryEngine(options);
-    return { engine, lossy: false, isSerious: false, suspects: [] };
+    return { engine, lossy: false, isSerious: false, outdated: [] };
   };
   await system.start({
     name: "bench",
@@ -153,7 +153,7 @@ async function startNode(node: string, answers: Answers): Promise<ActorSystem> {
         open,
         isConfirmed: () => true,
         collection,
-        onSuspects: () => Promise.resolve(),
+        onOutdated: () => Promise.resolve(),
         current: () => ({ ring: RING, isFenced: false }),
         onComplete: () => {},
         onIncomplete: () => Promise.resolve(),

@@ -3,7 +3,7 @@
 import { ReadQuorum } from "../../actors/coordinator/read_quorum.ts";
 import { compareDots } from "../../actors/objects/clock.ts";
 import { decodeObject } from "../../actors/objects/codec.ts";
-import { mint, type StoredObject } from "../../actors/objects/object.ts";
+import { createVersion, type StoredObject } from "../../actors/objects/object.ts";
 import { choice } from "../../cli/kinds.ts";
 import { type Flag, optional } from "../../cli/flags.ts";
 import type { NodeCores } from "../../net/node.ts";
@@ -72,17 +72,17 @@ class LatestReply extends ReadQuorum {
  * Replaces the value of a key if the new one has a later time, whatever its writer has seen. The new version gets the
  * time on the node's clock. (denamo takes care that this time is later than the times of older versions.)
  */
-function overwrite(...[local, write]: Parameters<typeof mint>): ReturnType<typeof mint> {
-  const minted = mint(local, { ...write, context: local?.clock ?? [] });
-  if (!minted.ok) return minted;
-  const siblings = minted.object.siblings.map((one) => ({ ...one, wallMs: write.wallMs }));
-  const object = { ...minted.object, siblings };
-  return { ...minted, object: local === null ? object : latest(local, object) };
+function overwrite(...[local, write]: Parameters<typeof createVersion>): ReturnType<typeof createVersion> {
+  const created = createVersion(local, { ...write, context: local?.clock ?? [] });
+  if (!created.ok) return created;
+  const siblings = created.object.siblings.map((one) => ({ ...one, wallMs: write.wallMs }));
+  const object = { ...created.object, siblings };
+  return { ...created, object: local === null ? object : latest(local, object) };
 }
 
 /** Replicas keep only the value with the latest time. Nothing is repaired. */
 export const LATEST_TIME: NodeCores = {
   ...NO_REPAIR,
-  replicaStore: { merge: latest, mint: overwrite },
+  replicaStore: { merge: latest, createVersion: overwrite },
   coordinator: { readQuorum: (options) => Object.assign(new LatestReply(options), { repairs: () => [] }) },
 };

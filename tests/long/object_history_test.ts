@@ -6,7 +6,7 @@
 import fc from "fast-check";
 import { assert, assertEquals, equal } from "../../actors/runtime/testing/assert.ts";
 import { EMPTY_CLOCK } from "../../actors/objects/clock.ts";
-import { mint, type StoredObject } from "../../actors/objects/object.ts";
+import { createVersion, type StoredObject } from "../../actors/objects/object.ts";
 import { liveValues } from "../../actors/objects/testing/objects.ts";
 import { includes, merge } from "../../actors/objects/merge.ts";
 import { has, NONE } from "../../actors/objects/replaced.ts";
@@ -138,11 +138,11 @@ const PLANTED: Record<string, Core> = {
   },
   "a write ignores its context": {
     ...CORE,
-    mint: (local, write) => mint(local, { ...write, context: EMPTY_CLOCK }),
+    createVersion: (local, write) => createVersion(local, { ...write, context: EMPTY_CLOCK }),
   },
   "a write also replaces siblings that its writer has not seen": {
     ...CORE,
-    mint: (local, write) => mint(local, { ...write, context: local?.clock ?? EMPTY_CLOCK }),
+    createVersion: (local, write) => createVersion(local, { ...write, context: local?.clock ?? EMPTY_CLOCK }),
   },
   "a replica that has lost its counter keeps its old id in version vectors (kv679)": {
     ...CORE,
@@ -150,7 +150,8 @@ const PLANTED: Record<string, Core> = {
   },
   "all replicas use the same id in version vectors": {
     ...CORE,
-    mint: (local, write) => mint(local, { ...write, dot: { ...write.dot, actor: "e".repeat(32) } }),
+    createVersion: (local, write) =>
+      createVersion(local, { ...write, dot: { ...write.dot, actor: "e".repeat(32) } }),
   },
 };
 
@@ -206,8 +207,8 @@ Deno.test("object: planted bug: when a sibling is replaced, the list of earlier 
 Deno.test("object: planted bug: a retried write creates a second version; the test detects it", () => {
   const forgetful: Core = {
     ...CORE,
-    mint: (local, write) => {
-      const outcome = mint(local && disguise(local, "f"), write);
+    createVersion: (local, write) => {
+      const outcome = createVersion(local && disguise(local, "f"), write);
       return outcome.ok ? { ...outcome, object: reveal(outcome.object) } : outcome;
     },
   };

@@ -3,7 +3,7 @@
  * what clients saw or by what the replicas hold at the end. The same history without the bug must pass the checkers.
  */
 
-import { mint } from "../../actors/objects/object.ts";
+import { createVersion } from "../../actors/objects/object.ts";
 import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
 import { planOf } from "./plan.ts";
 import { type Bug, HonestTwins, hunt, planFor, SEEDS, TORN } from "./planted/bug.ts";
@@ -31,24 +31,26 @@ Deno.test("without a planted bug, the checkers find no violation", async () => {
 });
 
 /**
- * A `mint` that damages every second value of one node, like a fault of its memory after the node has checked the
+ * Damages every second value that one node stores, like a fault of its memory after the node has checked the
  * client's CRC. The other nodes are not affected: if all copies of a key were damaged, it could not be repaired.
  */
-function damagingMint(): typeof mint {
+function damagingCreate(): typeof createVersion {
   let count = 0;
   let culprit: string | null = null;
   return (local, write) => {
     culprit ??= write.dot.actor;
-    if (write.dot.actor !== culprit || write.value === null || ++count % 2 > 0) return mint(local, write);
+    if (write.dot.actor !== culprit || write.value === null || ++count % 2 > 0) {
+      return createVersion(local, write);
+    }
     const value = write.value.slice();
     value[0]! ^= 1;
-    return mint(local, { ...write, value });
+    return createVersion(local, { ...write, value });
   };
 }
 
 Deno.test("values damaged in memory are never served, and do not make their keys unreadable", async () => {
   for (let seed = 1; seed <= 10; seed++) {
-    const cores = { replicaStore: { mint: damagingMint() } };
+    const cores = { replicaStore: { createVersion: damagingCreate() } };
     const { violations } = await simulate(planOf(seed, { nodes: 3, faults: ["kill"] }), { cores });
     const served = violations.filter(({ checker }) => /nobody wrote|unreadable/.test(checker));
     assertEquals(served, []);

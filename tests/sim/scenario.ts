@@ -80,7 +80,7 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
   const endsMs: number[] = [];
   let hintActors = 0;
   /** The request ids for which a node has created a version, and the values for which two versions were created. */
-  const minted = new Set<string>();
+  const created = new Set<string>();
   const twice = new Set<string>();
   const durability = new Durability(plan.members);
   let world: Simulation | null = null;
@@ -99,9 +99,9 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
     cores: smallNodes(plan, cores, {
       onStore: (index, store) => stores.set(index, store),
       onHintActor: () => hintActors++,
-      onMinted: ({ requestId, value }) => {
-        if (minted.has(requestId) && value !== null) twice.add(decodeUtf8(value));
-        minted.add(requestId);
+      onCreated: ({ requestId, value }) => {
+        if (created.has(requestId) && value !== null) twice.add(decodeUtf8(value));
+        created.add(requestId);
       },
       watch: (index, engine, directory) => {
         const disk = () => world?.disk(`node${index + 1}`) ?? null;

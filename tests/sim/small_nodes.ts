@@ -8,7 +8,7 @@ import { exchange } from "../../actors/repair/exchange.ts";
 import { HashTree } from "../../actors/repair/hash_tree.ts";
 import { hasLongHistory } from "../../actors/objects/history.ts";
 import { isSimple } from "../../actors/objects/simple.ts";
-import { mint, type Write } from "../../actors/objects/object.ts";
+import { createVersion, type Write } from "../../actors/objects/object.ts";
 import type { NodeCores } from "../../net/node.ts";
 import { NODE_MEMORY_CORE } from "../../actors/node/stores.ts";
 import type { Engine, ScanOptions } from "../../storage/engine.ts";
@@ -58,7 +58,7 @@ export interface Witness {
   /** A hint store has taken a new actor id. */
   onHintActor(): void;
   /** A node has created a version for a write. */
-  onMinted(write: Write): void;
+  onCreated(write: Write): void;
 }
 
 /** The decisions to replace: for all nodes, or for the node with each index. */
@@ -68,7 +68,7 @@ export type Cores = NodeCores | ((index: number) => NodeCores);
 export function smallNodes(
   { hintBytes, timeoutMs, pageKeys = Infinity, isWatched = false }: Plan,
   cores: Cores = {},
-  { onStore, onHintActor, onMinted, watch }: Witness,
+  { onStore, onHintActor, onCreated, watch }: Witness,
 ): (index: number) => NodeCores {
   return (index) => {
     const own = typeof cores === "function" ? cores(index) : cores;
@@ -77,9 +77,9 @@ export function smallNodes(
       ...STORE[engine],
       ...(isWatched && { compressFrom: Infinity }),
     });
-    const noted = (own = mint): typeof mint => (local, write) => {
+    const noted = (own = createVersion): typeof createVersion => (local, write) => {
       const outcome = own(local, write);
-      if (outcome.ok && outcome.applied) onMinted(write);
+      if (outcome.ok && outcome.applied) onCreated(write);
       return outcome;
     };
     return {
@@ -90,7 +90,7 @@ export function smallNodes(
         hasLongHistory: (object) => hasLongHistory(object, LONG_HISTORY),
         isSimple: (record) => isSimple(record, LONG_HISTORY),
         ...own.replicaStore,
-        mint: noted(own.replicaStore?.mint),
+        createVersion: noted(own.replicaStore?.createVersion),
       },
       collector: {
         everyMs: COLLECT_EVERY_MS,
@@ -102,7 +102,7 @@ export function smallNodes(
           hasRoom: ({ totalBytes, addedBytes }) => addedBytes <= 0 || totalBytes + addedBytes <= hintBytes,
         }),
         ...own.hintStore,
-        mint: noted(own.hintStore?.mint),
+        createVersion: noted(own.hintStore?.createVersion),
         newActorId: (...source) => {
           onHintActor();
           return HINT_STORE_CORE.newActorId(...source);

@@ -10,7 +10,7 @@ import { Simulation } from "../../simulated/simulation.ts";
 import { fake } from "../../runtime/testing/fake.ts";
 import { assert } from "../../runtime/testing/assert.ts";
 import { crc32c } from "../../runtime/crc32c.ts";
-import { mint, verifyValues } from "../../objects/object.ts";
+import { createVersion, verifyValues } from "../../objects/object.ts";
 import { merge } from "../../objects/merge.ts";
 import { decodeObject, encodeObject } from "../../objects/codec.ts";
 import type { EncodedObject } from "../../objects/ids.ts";
@@ -98,7 +98,7 @@ export class TestSide implements Side {
 /** Creates an object with one version. Equal arguments give equal objects. */
 export function objectOf(actor: number, counter: number, text = `${actor} ${counter}`): EncodedObject {
   const value = encodeUtf8(text);
-  const outcome = mint(null, {
+  const outcome = createVersion(null, {
     context: [],
     value,
     crc32c: crc32c(value),

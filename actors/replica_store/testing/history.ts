@@ -10,14 +10,14 @@ import fc from "fast-check";
 import { crc32c } from "../../runtime/crc32c.ts";
 import { type Clock, EMPTY_CLOCK } from "../../objects/clock.ts";
 import { clockOf } from "../../objects/testing/objects.ts";
-import { mint, type StoredObject, type Write } from "../../objects/object.ts";
+import { createVersion, type StoredObject, type Write } from "../../objects/object.ts";
 import { merge } from "../../objects/merge.ts";
 import type { ActorId, RequestId } from "../../objects/ids.ts";
 
 /** The functions under test. A test plants a bug by replacing one of them. */
 export interface Core {
   /** See `object.ts`. */
-  mint: typeof mint;
+  createVersion: typeof createVersion;
   /** See `object.ts`. */
   merge: typeof merge;
   /** The object that a coordinator sends to the other replicas, given its merged object and the write. */
@@ -30,7 +30,7 @@ export interface Core {
 
 /** The real functions, without a planted bug. */
 export const CORE: Core = {
-  mint,
+  createVersion,
   merge,
   toSend: (merged) => merged,
   keep: (object) => object,
@@ -150,7 +150,7 @@ export class World {
       const earlier = this.#writes[step.write % this.#writes.length];
       if (earlier === undefined) return;
       this.retried.add(earlier.write.requestId);
-      this.#mint(replicas[step.at]!, earlier.write, earlier.seen);
+      this.#createVersion(replicas[step.at]!, earlier.write, earlier.seen);
     }
   }
 
@@ -175,14 +175,14 @@ export class World {
     this.#writes.push({ write, seen });
     this.#saw.set(write.requestId, seen.known);
     const coordinator = this.replicas[at]!;
-    const sent = this.#mint(coordinator, write, seen);
+    const sent = this.#createVersion(coordinator, write, seen);
     if (sent === null) return;
     for (const other of to) if (other !== at) this.#receive(this.replicas[other]!, sent, coordinator.known);
   }
 
-  #mint(coordinator: Replica, unnamed: Omit<Write, "dot">, seen: Seen): StoredObject | null {
+  #createVersion(coordinator: Replica, unnamed: Omit<Write, "dot">, seen: Seen): StoredObject | null {
     const write = { ...unnamed, dot: { actor: coordinator.actor, counter: ++coordinator.counter } };
-    const outcome = this.#core.mint(coordinator.object, write);
+    const outcome = this.#core.createVersion(coordinator.object, write);
     if (!outcome.ok) return null;
     coordinator.object = this.#core.keep(outcome.object);
     coordinator.known = coordinator.known.has(write.requestId)

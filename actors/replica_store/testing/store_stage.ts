@@ -15,9 +15,15 @@ import { assert } from "../../runtime/testing/assert.ts";
 import { oneForOne, stage } from "../../runtime/testing/stage.ts";
 import { Simulation } from "../../simulated/simulation.ts";
 import { Collection, NO_EPOCHS } from "../collection.ts";
-import { mint } from "../../objects/object.ts";
+import { createVersion } from "../../objects/object.ts";
 import { encodeObject } from "../../objects/codec.ts";
-import type { MintAnswer, ReadAnswer, ReplicaRead, ReplicaStoreProtocol, WriteAnswer } from "../protocol.ts";
+import type {
+  ReadAnswer,
+  ReplicaRead,
+  ReplicaStoreProtocol,
+  VersionAnswer,
+  WriteAnswer,
+} from "../protocol.ts";
 import type { EncodedObject } from "../../objects/ids.ts";
 import { REPLICA_STORE_CORE, type ReplicaStoreCore } from "../options.ts";
 import { replicaStore } from "../replica_store.ts";
@@ -26,7 +32,7 @@ import { replicaStore } from "../replica_store.ts";
 export const NODE = "ab".repeat(16);
 /** The key that all requests of a stage are for. It belongs to partition 0. */
 export const KEY = encodeUtf8("k");
-/** The request id of every {@link StoreStage.mint}. */
+/** The request id of every {@link StoreStage.createVersion}. */
 export const REQUEST = "02".repeat(16);
 
 /** The messages that the store sends to a coordinator. */
@@ -34,12 +40,12 @@ type Ears = {
   stored: [{ tickets: readonly number[] }, void];
   replicaWrote: [{ ticket: number; answer: WriteAnswer }, void];
   replicaRead: [{ ticket: number; answer: ReadAnswer }, void];
-  minted: [{ ticket: number; answer: MintAnswer }, void];
+  created: [{ ticket: number; answer: VersionAnswer }, void];
 };
 
 /** The messages that the store sends to the refiller and to the ring manager. */
 type Refiller = { refill: [Record<never, never>, void] };
-type RingManager = { teach: [{ node: string }, void] };
+type RingManager = { sendRing: [{ node: string }, void] };
 
 /** Settings that a test can change. */
 export interface StageOptions {
@@ -69,7 +75,7 @@ export interface StoreStage {
   readonly heard: string[];
   /** The answers to reads, in order. */
   readonly answers: readonly ReadAnswer[];
-  /** Messages to the refiller and the ring manager: `refill`, or `teach` and a node. */
+  /** Messages to the refiller and the ring manager: `refill`, or `sendRing` and a node. */
   readonly told: string[];
   /** The lines that were logged, each with its level. */
   readonly lines: readonly string[];
@@ -91,7 +97,7 @@ export interface StoreStage {
   /** Read the key, as a coordinator does. */
   read(deadline: number, ticket: number, more?: Partial<ReplicaRead>): Promise<void>;
   /** Ask the store to create a version, as its coordinator does. */
-  mint(deadline: number, ticket: number): Promise<void>;
+  createVersion(deadline: number, ticket: number): Promise<void>;
   /** Send a new ring to the store. `more` replaces some of its fields. */
   ring(epoch: number, more?: Partial<Ring>): Promise<void>;
   /** Let the store crash and start again. */
@@ -115,7 +121,7 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
   };
   const manager: ActorSpec<RingManager> = {
     name: "ring_manager",
-    start: () => ({ teach: ({ node }) => void told.push(`teach ${node}`) }),
+    start: () => ({ sendRing: ({ node }) => void told.push(`sendRing ${node}`) }),
   };
   let durability: () => Promise<void> = () => Promise.resolve();
   let refusal: EngineError | null = null;
@@ -135,7 +141,7 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
     node: NODE,
     isConfirmed: () => options.isConfirmed ?? true,
     collection,
-    onSuspects: () => Promise.resolve(),
+    onOutdated: () => Promise.resolve(),
     current: () => ({ ring, isFenced: false }),
     onComplete: () => wholes++,
     onIncomplete: options.onIncomplete ?? (() => Promise.resolve()),
@@ -155,7 +161,7 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
         void write(changes);
         return durability();
       };
-      return { engine, lossy: options.lossy ?? false, isSerious: false, suspects: options.suspects ?? [] };
+      return { engine, lossy: options.lossy ?? false, isSerious: false, outdated: options.suspects ?? [] };
     },
   });
   const started = await stage(oneForOne(refiller, manager, store, ears(heard, answers)), NODE);
@@ -182,10 +188,10 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
       ref.tell("read", { ...placed, ticket, from: NODE, deadline, ...more });
       return settled();
     },
-    mint(deadline, ticket) {
+    createVersion(deadline, ticket) {
       const value = encodeUtf8("v");
       const write = { value, crc32c: crc32c(value), context: null, requestId: REQUEST };
-      ref.tell("mint", { ...placed, ...write, ticket, deadline, caughtUp: false });
+      ref.tell("createVersion", { ...placed, ...write, ticket, deadline, caughtUp: false });
       return settled();
     },
     ring(epoch, more) {
@@ -216,8 +222,8 @@ function ringOf(others: readonly string[]): Ring {
 }
 
 function ears(heard: string[], answers: ReadAnswer[]): ActorSpec<Ears> {
-  const say = (answer: WriteAnswer | MintAnswer | ReadAnswer) => answer.ok ? "ok" : `${answer.code}`;
-  const doubt = (answer: WriteAnswer | MintAnswer) => answer.ok || answer.definite ? "" : ", in doubt";
+  const say = (answer: WriteAnswer | VersionAnswer | ReadAnswer) => answer.ok ? "ok" : `${answer.code}`;
+  const doubt = (answer: WriteAnswer | VersionAnswer) => answer.ok || answer.definite ? "" : ", in doubt";
   return {
     name: "coordinator",
     start: () => ({
@@ -227,7 +233,7 @@ function ears(heard: string[], answers: ReadAnswer[]): ActorSpec<Ears> {
         answers.push(answer);
         heard.push(`${ticket} read ${say(answer)}`);
       },
-      minted: ({ ticket, answer }) => void heard.push(`${ticket} minted ${say(answer)}${doubt(answer)}`),
+      created: ({ ticket, answer }) => void heard.push(`${ticket} created ${say(answer)}${doubt(answer)}`),
     }),
   };
 }
@@ -241,7 +247,14 @@ export async function settled(): Promise<void> {
 export function objectOf(text: string, requestId = "01".repeat(16)): EncodedObject {
   const value = encodeUtf8(text);
   const dot = { actor: "cd".repeat(16), counter: 1 };
-  const outcome = mint(null, { context: [], value, crc32c: crc32c(value), requestId, wallMs: 1, dot });
+  const outcome = createVersion(null, {
+    context: [],
+    value,
+    crc32c: crc32c(value),
+    requestId,
+    wallMs: 1,
+    dot,
+  });
   assert(outcome.ok);
   return encodeObject(outcome.object);
 }

@@ -1,7 +1,7 @@
 /** The messages of the handshake, and those that keep a connection alive. Layouts: `PROTOCOL.md`, "Handshake". */
 
 import { equalBytes } from "../../../actors/runtime/bytes.ts";
-import type { ProcessLife } from "../../../actors/node/lives.ts";
+import type { ProcessStart } from "../../../actors/node/starts.ts";
 import type { Frame } from "../frame.ts";
 import type { FrameWriter } from "../frame_writer.ts";
 import { flags, type Message, ordinal, shortUtf8, word } from "./message.ts";
@@ -54,7 +54,7 @@ export const REFUSAL_CODES = [
 export interface Refused {
   readonly code: typeof REFUSAL_CODES[number];
   /** Only for the code `forgotten-life`: an earlier start of the refused node that its own disk does not record. */
-  readonly forgotten?: ProcessLife;
+  readonly forgotten?: ProcessStart;
   readonly message: string;
 }
 

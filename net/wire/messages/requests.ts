@@ -20,7 +20,7 @@ import type { FrameWriter } from "../frame_writer.ts";
 import { ADDED } from "./handshake.ts";
 import { flags, type Message, ordinal, shortUtf8, word } from "./message.ts";
 
-const DELETE = 1, CONTEXT = 2, FORWARDED = 4, STRICT = 8, SLOPPY = 16, FALLBACK = 32, TTL = 64;
+const DELETE = 1, CONTEXT = 2, FORWARDED = 4, STRICT = 8, SLOPPY = 16, AS_STAND_IN = 32, TTL = 64;
 const EXPIRES = 128, REPLACE = 256, AGAIN = 512, ADDS = 1024, TYPED = 2048, AGED = 4096;
 const PUT_FLAGS = 2 * AGED - 1;
 /** The flags for options that most writes do not use. */
@@ -63,7 +63,7 @@ export const PUT: Message<PutBody> = {
     const { contentType, ageMs } = writer.minor < ADDED.types ? {} as PutBody : body;
     writer.u16(
       (value ? 0 : DELETE) | (context ? CONTEXT : 0) | (body.forwarded ? FORWARDED : 0) |
-        sloppyBit(body.sloppy) | (body.fallback ? FALLBACK : 0) | (ttlMs === undefined ? 0 : TTL) |
+        sloppyBit(body.sloppy) | (body.asStandIn ? AS_STAND_IN : 0) | (ttlMs === undefined ? 0 : TTL) |
         (expiresMs === undefined ? 0 : EXPIRES) | (body.replace ? REPLACE : 0) | (body.again ? AGAIN : 0) |
         (body.adds ? ADDS : 0) | (contentType === undefined ? 0 : TYPED) | (ageMs === undefined ? 0 : AGED),
     );
@@ -108,7 +108,7 @@ function optionsIn(frame: Frame, bits: number): Partial<PutBody> {
     ...(bits & EXPIRES && { expiresMs: frame.u64() }),
     ...(bits & TYPED && { contentType: contentTypeIn(frame) }),
     ...(bits & AGED && { ageMs: frame.u64() }),
-    ...(bits & FALLBACK && { fallback: true }),
+    ...(bits & AS_STAND_IN && { asStandIn: true }),
     ...(bits & REPLACE && { replace: true }),
     ...(bits & AGAIN && { again: true }),
     ...(bits & ADDS && { adds: true }),

@@ -1,7 +1,7 @@
 /** Wrong clocks, and processes that were suspended: FAULTS 33 to 35. */
 
 import { decodeSeen } from "../../../actors/objects/context.ts";
-import { mint } from "../../../actors/objects/object.ts";
+import { createVersion } from "../../../actors/objects/object.ts";
 import { Partitions } from "../../../actors/replica_store/partitions.ts";
 import { encodeUtf8 } from "../../../actors/runtime/bytes.ts";
 import type { Environment } from "../../../actors/runtime/environment.ts";
@@ -59,9 +59,9 @@ Deno.test("FAULTS 33: if clocks jump ten years ahead and back, the versions of v
 });
 
 Deno.test("FAULTS 33: planted bug: version counters are taken from the wall clock, and writes are lost", async () => {
-  const byTheWall: typeof mint = (local, write) =>
-    mint(local, { ...write, dot: { ...write.dot, counter: write.wallMs } });
-  assert(await wrongUnderJumps({ replicaStore: { mint: byTheWall } }) > 0);
+  const byTheWall: typeof createVersion = (local, write) =>
+    createVersion(local, { ...write, dot: { ...write.dot, counter: write.wallMs } });
+  assert(await wrongUnderJumps({ replicaStore: { createVersion: byTheWall } }) > 0);
 });
 
 // --- 34: deadlines ------------------------------------------------------------------------------------------

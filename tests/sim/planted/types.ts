@@ -7,7 +7,12 @@
 import { ReadQuorum } from "../../../actors/coordinator/read_quorum.ts";
 import { LISTING_CORE, type ListingCore } from "../../../actors/listing/core.ts";
 import { withoutHistory } from "../../../actors/objects/history.ts";
-import { mint, type Sibling, type StoredObject, type Write } from "../../../actors/objects/object.ts";
+import {
+  createVersion,
+  type Sibling,
+  type StoredObject,
+  type Write,
+} from "../../../actors/objects/object.ts";
 import { readStoredKey } from "../../../actors/objects/stored_key.ts";
 import { decodeTally, encodeTally } from "../../../actors/objects/tally_codec.ts";
 import type { ReplicaStoreCore } from "../../../actors/replica_store/options.ts";
@@ -16,7 +21,7 @@ import type { KeyType } from "../key_types.ts";
 import type { PlannedCall } from "../plan.ts";
 import { type Bug, type Plant, SHORT_MS, TWO_OF_THREE } from "./bug.ts";
 import { brittle, fault, withFaults } from "./timetable.ts";
-import { minting } from "./versions.ts";
+import { creating } from "./versions.ts";
 
 /** Replaces functions in the replica store of every node. */
 function store(core: Partial<ReplicaStoreCore>): Plant {
@@ -64,7 +69,7 @@ function withSiblings(object: StoredObject, change: (sibling: Sibling) => Siblin
 
 /** Creates versions as usual, but from a changed write. */
 function writing(change: (write: Write) => Write): Plant {
-  return store({ mint: (local, write) => mint(local, change(write)) });
+  return store({ createVersion: (local, write) => createVersion(local, change(write)) });
 }
 
 /** Removes the increments that a set or delete has seen. */
@@ -146,8 +151,8 @@ export const TYPE_BUGS: readonly Bug[] = [
     plan: COUNTING,
     plant: () =>
       store({
-        mint: (local, write) => {
-          const outcome = mint(local, write);
+        createVersion: (local, write) => {
+          const outcome = createVersion(local, write);
           if (!write.adds || !outcome.ok) return outcome;
           const object = withoutHistory(outcome.object) ?? outcome.object;
           const siblings = withSiblings(object, ({ tally: _, ...sibling }) => sibling).siblings;
@@ -159,7 +164,7 @@ export const TYPE_BUGS: readonly Bug[] = [
     name: "a set of a counter forgets which increments it has seen",
     breaks: "old increments count again as soon as the set meets a concurrent increment",
     plan: COUNTING,
-    plant: () => store({ mint: minting(unaware) }),
+    plant: () => store({ createVersion: creating(unaware) }),
   },
   {
     name: "an increment keeps only the sum of its own store",
@@ -167,7 +172,8 @@ export const TYPE_BUGS: readonly Bug[] = [
     plan: RESTARTING,
     plant: () =>
       store({
-        mint: (local, write) => mint(local && write.adds ? withOwnSum(local, write.dot.actor) : local, write),
+        createVersion: (local, write) =>
+          createVersion(local && write.adds ? withOwnSum(local, write.dot.actor) : local, write),
       }),
   },
   {

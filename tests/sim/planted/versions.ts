@@ -5,14 +5,14 @@
  */
 
 import { type Clock, type Dot, EMPTY_CLOCK, withDot } from "../../../actors/objects/clock.ts";
-import { mint, type Sibling, type StoredObject } from "../../../actors/objects/object.ts";
+import { createVersion, type Sibling, type StoredObject } from "../../../actors/objects/object.ts";
 import { merge } from "../../../actors/objects/merge.ts";
 import { NONE } from "../../../actors/objects/replaced.ts";
 import { REPLICA_STORE_CORE, type ReplicaStoreCore } from "../../../actors/replica_store/options.ts";
 import { APART, type Bug, OPTIONS, type Plant, TORN } from "./bug.ts";
 
-type Minted = ReturnType<typeof mint>;
-type Write = Parameters<typeof mint>[1];
+type Created = ReturnType<typeof createVersion>;
+type Write = Parameters<typeof createVersion>[1];
 
 /** Replaces functions in the replica store of every node. */
 function store(core: Partial<ReplicaStoreCore>): Plant {
@@ -20,9 +20,9 @@ function store(core: Partial<ReplicaStoreCore>): Plant {
 }
 
 /** Creates versions as usual, then passes the object through `change`. */
-export function minting(change: (object: StoredObject, write: Write) => StoredObject): typeof mint {
-  return (local, write): Minted => {
-    const outcome = mint(local, write);
+export function creating(change: (object: StoredObject, write: Write) => StoredObject): typeof createVersion {
+  return (local, write): Created => {
+    const outcome = createVersion(local, write);
     return outcome.ok ? { ...outcome, object: change(outcome.object, write) } : outcome;
   };
 }
@@ -123,7 +123,7 @@ export const VERSION_BUGS: readonly Bug[] = [
     name: "a coordinator sends only the new version, without its siblings",
     breaks: "the clock covers the missing siblings, so the other replicas drop them (the gap rule)",
     plan: APART,
-    plant: () => store({ mint: minting(alone) }),
+    plant: () => store({ createVersion: creating(alone) }),
   },
   {
     name: "a damaged context, or one of another key, is treated as no context",
@@ -144,8 +144,8 @@ export const VERSION_BUGS: readonly Bug[] = [
     plan: APART,
     plant: () =>
       store({
-        mint: (local, write) =>
-          mint(local, write.context.length > 0 ? write : { ...write, context: local?.clock ?? [] }),
+        createVersion: (local, write) =>
+          createVersion(local, write.context.length > 0 ? write : { ...write, context: local?.clock ?? [] }),
       }),
   },
   {
@@ -154,8 +154,8 @@ export const VERSION_BUGS: readonly Bug[] = [
     plan: APART,
     plant: () =>
       store({
-        mint: (local, write) =>
-          mint(local, write.value !== null ? write : { ...write, context: local?.clock ?? [] }),
+        createVersion: (local, write) =>
+          createVersion(local, write.value !== null ? write : { ...write, context: local?.clock ?? [] }),
       }),
   },
   {
@@ -180,13 +180,13 @@ export const VERSION_BUGS: readonly Bug[] = [
     name: "a clock is pruned to the dots of the current siblings",
     breaks: "replaced values come back (Dynamo, section 4.4, and Riak prune clocks)",
     plan: APART,
-    plant: () => store({ mint: minting(forgetful), merge: merging(forgetful) }),
+    plant: () => store({ createVersion: creating(forgetful), merge: merging(forgetful) }),
   },
   {
     name: "a tombstone forgets what it replaced",
     breaks: "the deleted value comes back",
     plan: APART,
-    plant: () => store({ mint: minting(afterDelete) }),
+    plant: () => store({ createVersion: creating(afterDelete) }),
   },
   {
     name: "a merge drops tombstones",
@@ -199,7 +199,9 @@ export const VERSION_BUGS: readonly Bug[] = [
     breaks: "a retried write appears as two siblings (Riak's put forwarded twice)",
     plan: TORN,
     plant: () =>
-      store({ mint: (local, write) => mint(local, { ...write, requestId: requestOf(write.dot) }) }),
+      store({
+        createVersion: (local, write) => createVersion(local, { ...write, requestId: requestOf(write.dot) }),
+      }),
   },
   {
     name: "a merge keeps both versions of a retried write",

@@ -214,10 +214,10 @@ export class GossipCluster {
     const { answer, changes } = to.membership.onGossip(from.id, gossip, this.now);
     if (answer !== null) this.#send(to, from, answer);
     this.#note(this.#index.get(to.id)!, changes, false);
-    if (this.#core.isBehind(gossip.digest, to.digest)) this.#teach(from, to.digest);
+    if (this.#core.isBehind(gossip.digest, to.digest)) this.#sendRing(from, to.digest);
   }
 
-  #teach(node: Node, digest: RingDigest): void {
+  #sendRing(node: Node, digest: RingDigest): void {
     this.lessons++;
     if (this.random.chance(this.#options.loss)) return;
     const ms = this.random.between(...DELAY_MS) + this.random.between(0, SAVE_MS);

@@ -172,7 +172,7 @@ Deno.test("with one owner down, a sloppy write reaches the other two owners, and
   }));
 
 /** Stand-ins create two versions of a key, and deliver the first one before they create the second. */
-function mintAgain(cores: NodeCores = {}): Promise<void> {
+function createAgain(cores: NodeCores = {}): Promise<void> {
   return onStage({ nodes: NODES, node: ON_LSM, cores }, async (stage) => {
     const { cluster, until } = stage;
     const { primaries, strangers } = await cast(stage);
@@ -188,10 +188,10 @@ function mintAgain(cores: NodeCores = {}): Promise<void> {
 }
 
 Deno.test("a write that a stand-in accepts after a handoff does not replace the write that the stand-in has handed over", () =>
-  mintAgain());
+  createAgain());
 
 Deno.test("planted bug: a hint store keeps its id in version vectors after a handoff, and a write is lost", () =>
-  assertCaught(mintAgain({ hintStore: { mustRenew: () => false } })));
+  assertCaught(createAgain({ hintStore: { mustRenew: () => false } })));
 
 Deno.test("planted bug: hints go to the wrong owner, and the right one lacks the write", () => {
   const recipientsOf: typeof HANDOFF_CORE.recipientsOf = (ring, partition, target) => {

@@ -15,7 +15,7 @@ import type { HttpPort } from "./http/http_port.ts";
 import type { TraceExport } from "./http/trace_export.ts";
 import { listener } from "./native/listener.ts";
 import { peers, type PeersProtocol } from "./native/peers.ts";
-import { end } from "../actors/node/life.ts";
+import { end } from "../actors/node/state.ts";
 import { askAt } from "./operator_requests.ts";
 import { RequestFigures } from "./request_figures.ts";
 import { redisPort } from "./resp/redis_port.ts";
@@ -48,13 +48,13 @@ export interface Ports {
 }
 
 export function outsideOf(materials: Materials, ports: Ports): Outside {
-  const { env, access, life, system } = materials;
+  const { env, access, state, system } = materials;
   const { socket, http: httpPort, openHttp, traces, core } = ports;
   const figures = new RequestFigures();
-  const { facts } = life;
+  const { facts } = state;
   const others = otherPorts(materials, ports, figures);
-  life.ports = ["listener", ...others.map(({ name }) => name)];
-  life.dial = (member) => void system.ref<PeersProtocol>("peers").tell("heard", { node: member });
+  state.ports = ["listener", ...others.map(({ name }) => name)];
+  state.dial = (member) => void system.ref<PeersProtocol>("peers").tell("heard", { node: member });
   const control = new ControlCodec(CONTROL, () => env.clock.now());
   return {
     dashboard: httpPort && dashboardOf(httpPort.options, facts.address),
@@ -70,45 +70,45 @@ export function outsideOf(materials: Materials, ports: Ports): Outside {
     peers: peers({
       facts,
       control,
-      currentRing: () => life.ring,
-      addressOf: (member) => life.addresses.of(member),
-      onIntroduced: (member) => life.onIntroduced(member),
+      currentRing: () => state.ring,
+      addressOf: (member) => state.addresses.of(member),
+      onIntroduced: (member) => state.onIntroduced(member),
       setTransport: (transport) => {
-        life.transport = transport;
+        state.transport = transport;
         system.setTransport(transport);
       },
       onPeer: (member, event, code, forgotten = null) => {
-        if (life.isTwin(member, code)) {
-          end(life, system, `${duplicate(life)}, as member ${member} reports`);
+        if (state.isDuplicate(member, code)) {
+          end(state, system, `${duplicate(state)}, as member ${member} reports`);
         }
         if (forgotten !== null) void onForgotten(materials, forgotten);
         // A node that was removed while it was down learns this only when a member refuses it.
-        if (code === "removed") onRemoved(materials, isLeaving(life.ring, facts.nodeId));
-        if (event === "connected") return life.trust.onAccepted(member);
+        if (code === "removed") onRemoved(materials, isLeaving(state.ring, facts.nodeId));
+        if (event === "connected") return state.trust.onAccepted(member);
         system.ref<CoordinatorProtocol>("coordinator").tell("peerLost", { node: member });
         system.ref<LeadProtocol>("lead").tell("peerLost", { node: member });
         system.ref<KeyListerProtocol>("key_lister").tell("peerLost", { node: member });
       },
     }),
-    doors: [
+    listeners: [
       listener({
         facts,
         control,
         endpoint: socket.endpoint,
         socket,
         deliver: (envelope) => system.deliver(envelope),
-        send: (envelope) => life.transport?.send(envelope) ?? false,
+        send: (envelope) => state.transport?.send(envelope) ?? false,
         onIntroduced: async (peer) => {
-          life.onIntroduced(peer);
-          if (facts.isMember(peer.nodeId)) await life.lives.onIntroduced(peer);
+          state.onIntroduced(peer);
+          if (facts.isMember(peer.nodeId)) await state.starts.onIntroduced(peer);
         },
-        onPeer: life.dial,
+        onPeer: state.dial,
         isCurrent: (user) => access.isCurrent(user),
         figures,
         sealKeys: () => secureNetworkOf(env)?.sealKeys ?? [],
         onOtherCluster: (known) => {
-          if (life.ring.members.length === 1) {
-            system.ref<OperatorActorProtocol>("operator").tell("courted", { known });
+          if (state.ring.members.length === 1) {
+            system.ref<OperatorActorProtocol>("operator").tell("contacted", { known });
           }
         },
         onAbandoned: () => {
@@ -117,8 +117,8 @@ export function outsideOf(materials: Materials, ports: Ports): Outside {
           }
         },
         onDuplicate: (member, at) => env.log.error("two processes use the same node id", { member, at }),
-        setHearing: (silentMs) => life.silentMs = silentMs,
-        about: () => life.about(),
+        setHearing: (silentMs) => state.silentMs = silentMs,
+        about: () => state.about(),
         core,
       }),
       ...others,
@@ -128,11 +128,11 @@ export function outsideOf(materials: Materials, ports: Ports): Outside {
 
 /** The actors that serve HTTP and Redis clients. */
 function otherPorts(
-  { settings, env, isSimulated, access, life }: Materials,
+  { settings, env, isSimulated, access, state }: Materials,
   { openNetwork, http: httpPort, resp }: Ports,
   figures: RequestFigures,
 ): readonly AnyActorSpec[] {
-  const { nodeId: node, address } = life.facts;
+  const { nodeId: node, address } = state.facts;
   const sealKeys = () => secureNetworkOf(env)?.sealKeys ?? [];
   const common = { version: VERSION, address, access, figures, sealKeys };
   const ports: AnyActorSpec[] = [];
@@ -143,10 +143,10 @@ function otherPorts(
       node,
       endpoint: { host: "127.0.0.1", ...resp },
       network: openNetwork,
-      ring: () => life.ring,
+      ring: () => state.ring,
       hasUsers: settings.keys.secrets.length > 0,
-      wallMs: life.wallMs,
-      about: () => life.about(),
+      wallMs: state.wallMs,
+      about: () => state.about(),
       memoryBytes: () => isSimulated ? 0 : processFigures().residentBytes,
     }));
   }

@@ -20,7 +20,7 @@ import type { NodeId } from "../objects/ids.ts";
 import { concatBytes, fromHex, putU32, toHex, u32At } from "../runtime/bytes.ts";
 import type { NodeJournal } from "./node_journal.ts";
 
-export interface ProcessLife {
+export interface ProcessStart {
   /** The start number, at least 1. It grows each time the node starts, and is saved in the node's journal. */
   readonly life: number;
   /** 8 random bytes, drawn when the process starts, as 16 hex digits. */
@@ -28,7 +28,7 @@ export interface ProcessLife {
 }
 
 /** Identifies a node in a handshake. */
-export interface Introduction extends ProcessLife {
+export interface Introduction extends ProcessStart {
   readonly nodeId: NodeId;
   /** The boot ids of the node's earlier starts, the latest first. */
   readonly pastBootIds: readonly string[];
@@ -37,17 +37,17 @@ export interface Introduction extends ProcessLife {
 const BOOT_BYTES = 8;
 const LIFE_BYTES = 4 + BOOT_BYTES;
 /** The most process starts that are remembered for one node. Further starts reported by other members are ignored. */
-const MOST_LIVES = 64;
+const MOST_STARTS = 64;
 
-export class Lives {
+export class Starts {
   /** Maps each node to the process start that it last reported, and to later ones that other members have reported. */
-  readonly #known = new Map<NodeId, readonly ProcessLife[]>();
+  readonly #known = new Map<NodeId, readonly ProcessStart[]>();
 
   constructor(readonly journal: Pick<NodeJournal, "get" | "set">) {}
 
   /** Returns the latest start of a connecting node that it has forgotten, as after a restore of its disk; or null. */
-  forgottenBy({ nodeId, bootId, pastBootIds }: Introduction): ProcessLife | null {
-    const isForgotten = (one: ProcessLife) => one.bootId !== bootId && !pastBootIds.includes(one.bootId);
+  forgottenBy({ nodeId, bootId, pastBootIds }: Introduction): ProcessStart | null {
+    const isForgotten = (one: ProcessStart) => one.bootId !== bootId && !pastBootIds.includes(one.bootId);
     return this.#of(nodeId).findLast(isForgotten) ?? null;
   }
 
@@ -58,18 +58,18 @@ export class Lives {
   }
 
   /** Save the start of a node's process, as reported by another member, unless a later start is known. */
-  onHeard(nodeId: NodeId, { life, bootId }: ProcessLife): void {
+  onHeard(nodeId: NodeId, { life, bootId }: ProcessStart): void {
     const known = this.#of(nodeId);
     const isNews = known.every((one) => one.life < life && one.bootId !== bootId);
-    if (isNews && known.length < MOST_LIVES) void this.#remember(nodeId, [...known, { life, bootId }]);
+    if (isNews && known.length < MOST_STARTS) void this.#remember(nodeId, [...known, { life, bootId }]);
   }
 
-  async #remember(nodeId: NodeId, lives: readonly ProcessLife[]): Promise<void> {
+  async #remember(nodeId: NodeId, lives: readonly ProcessStart[]): Promise<void> {
     this.#known.set(nodeId, lives);
     await this.journal.set(factOf(nodeId), concatBytes(...lives.map(encodeLife))).catch(() => {});
   }
 
-  #of(nodeId: NodeId): readonly ProcessLife[] {
+  #of(nodeId: NodeId): readonly ProcessStart[] {
     let known = this.#known.get(nodeId);
     if (known === undefined) {
       known = decodeLives(this.journal.get(factOf(nodeId)) ?? new Uint8Array(0));
@@ -87,15 +87,15 @@ function factOf(node: NodeId): string {
   return `lives/${node}`;
 }
 
-function encodeLife({ life, bootId }: ProcessLife): Uint8Array {
+function encodeLife({ life, bootId }: ProcessStart): Uint8Array {
   const bytes = new Uint8Array(LIFE_BYTES);
   putU32(bytes, 0, life);
   bytes.set(fromHex(bootId)!, 4);
   return bytes;
 }
 
-function decodeLives(bytes: Uint8Array): ProcessLife[] {
-  const lives: ProcessLife[] = [];
+function decodeLives(bytes: Uint8Array): ProcessStart[] {
+  const lives: ProcessStart[] = [];
   for (let at = 0; at + LIFE_BYTES <= bytes.length; at += LIFE_BYTES) {
     lives.push({ life: u32At(bytes, at), bootId: toHex(bytes.subarray(at + 4, at + LIFE_BYTES)) });
   }

@@ -16,7 +16,7 @@ import type { PortProtocol } from "../coordinator/protocol.ts";
 import { parseAddress } from "../runtime/address.ts";
 import { loadAddress, saveAddress } from "./saved_addresses.ts";
 import type { About, Facts, NodeFacts, Version } from "./facts.ts";
-import { Lives } from "./lives.ts";
+import { Starts } from "./starts.ts";
 import { Trust } from "./trust.ts";
 import type { Settings } from "./options.ts";
 
@@ -24,12 +24,12 @@ import type { Settings } from "./options.ts";
  * If a member reports for this long that another process has this node's id, this node stops. At first the report may
  * be wrong: after a power failure, the member may still see the connection of this node's previous process.
  */
-const TWIN_MS = 3 * LIMITS.pingMs;
+const DUPLICATE_MS = 3 * LIMITS.pingMs;
 /** The state in `status` while this node's data directory may be an older copy; see `actors/node/trust.ts`. */
 const MOVED = "moved: reads do not count this node until it has connected to every member";
 
 /** The identity and the state of a node: what it read from its journal at the start, and what has changed since. */
-export class Life {
+export class NodeState {
   /** The ring, as the ring manager last reported it. */
   current: CurrentRing;
   /** Sends messages to other nodes. Null until the actor `peers` has started. */
@@ -54,7 +54,7 @@ export class Life {
   condition: string | null = null;
   readonly trust: Trust;
   /** Remembers the process starts of other nodes, to detect older copies of data directories. */
-  readonly lives: Lives;
+  readonly starts: Starts;
   readonly addresses: Addresses;
   readonly clocks: ClusterClock;
   readonly environment: Environment;
@@ -78,7 +78,7 @@ export class Life {
     this.environment = environment;
     this.#journal = journal;
     this.current = { ring, isFenced: false };
-    const lives = this.lives = new Lives(journal);
+    const starts = this.starts = new Starts(journal);
     this.#startedAt = clock.now();
     this.member = { id: journal.identity, address, zone: settings.zone, weight: settings.weight };
     const current = () => this.ring;
@@ -109,7 +109,7 @@ export class Life {
       get epoch() {
         return current().epoch;
       },
-      lifeForgottenBy: (theirs) => lives.forgottenBy(theirs),
+      startForgottenBy: (theirs) => starts.forgottenBy(theirs),
       isRemoved: (id) => current().removed.includes(id),
       isMember: (id) => current().members.some((member) => member.id === id),
     };
@@ -136,8 +136,8 @@ export class Life {
     if (parseAddress(address) !== null) this.addresses.onIntroduced({ node, life, address });
   }
 
-  /** Returns true if a member has refused this node for {@link TWIN_MS} because another process has its id. */
-  isTwin(node: NodeId, code: string | undefined): boolean {
+  /** Returns true if a member has refused this node for {@link DUPLICATE_MS} because another process has its id. */
+  isDuplicate(node: NodeId, code: string | undefined): boolean {
     if (code !== "duplicate-id") {
       this.#refusedSince.delete(node);
       return false;
@@ -145,7 +145,7 @@ export class Life {
     const now = this.environment.clock.now();
     const since = this.#refusedSince.get(node) ?? now;
     this.#refusedSince.set(node, since);
-    return now - since >= TWIN_MS;
+    return now - since >= DUPLICATE_MS;
   }
 
   get ring(): Ring {
@@ -197,10 +197,10 @@ export const DRAIN_MS = 5_000;
 const DRAIN_POLL_MS = 20;
 
 /** Wait until the requests under way have ended, for at most `drainMs`. */
-export async function drain(life: Life, system: ActorSystem, drainMs: number): Promise<void> {
-  life.condition = "draining";
-  const { clock } = life.environment;
-  const ports = life.ports.map((name) => system.ref<PortProtocol>(name));
+export async function drain(state: NodeState, system: ActorSystem, drainMs: number): Promise<void> {
+  state.condition = "draining";
+  const { clock } = state.environment;
+  const ports = state.ports.map((name) => system.ref<PortProtocol>(name));
   const until = clock.now() + drainMs;
   while (clock.now() < until) {
     const drained = await Promise.all(
@@ -212,9 +212,9 @@ export async function drain(life: Life, system: ActorSystem, drainMs: number): P
 }
 
 /** Stop this node at once, because it would harm the cluster if it went on. */
-export function end(life: Life, system: ActorSystem, reason: string): void {
-  life.fenced = reason;
-  life.environment.log.error("this node stops", { reason });
+export function end(state: NodeState, system: ActorSystem, reason: string): void {
+  state.fenced = reason;
+  state.environment.log.error("this node stops", { reason });
   void system.stop();
 }
 
@@ -222,14 +222,14 @@ export function end(life: Life, system: ActorSystem, reason: string): void {
  * Stop this node, because it was leaving the cluster and is no longer a member. If it has no data, it has left as
  * planned, and the requests under way are answered first. Otherwise an operator has removed it by force.
  */
-export async function depart(life: Life, system: ActorSystem): Promise<void> {
-  if (life.isDeparting) return;
-  life.isDeparting = true;
+export async function depart(state: NodeState, system: ActorSystem): Promise<void> {
+  if (state.isDeparting) return;
+  state.isDeparting = true;
   const isEmpty = await holdsNothing(system, null, 0);
-  life.fenced = isEmpty ? LEFT : REMOVED;
-  const { log } = life.environment;
+  state.fenced = isEmpty ? LEFT : REMOVED;
+  const { log } = state.environment;
   if (isEmpty) log.info("this node has left the cluster and ends");
   else log.error(REMOVED);
-  if (isEmpty) await drain(life, system, DRAIN_MS);
+  if (isEmpty) await drain(state, system, DRAIN_MS);
   await system.stop();
 }
