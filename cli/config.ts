@@ -258,7 +258,7 @@ export function resolve(...sources: readonly PartialConfig[]) {
   }
   const engine = config["storage.engine"];
   if (!config["storage.persist"] && engine !== undefined && engine !== "memory") {
-    problems.push(`storage.persist: only the memory engine can do without files, ${engine} cannot`);
+    problems.push(`storage.persist: persist: false needs the engine memory, not ${engine}`);
   }
   return { config, problems };
 }

@@ -204,7 +204,9 @@ function coresWith(replaced: Omit<NodeCores, "version">): typeof CORES {
   const cores: Record<string, object> = { ...CORES };
   for (const [part, functions] of Object.entries(replaced)) {
     const unknown = Object.keys(functions).find((name) => !(name in (cores[part] ?? {})));
-    if (unknown !== undefined) throw new RangeError(`cores: ${part}.${unknown} does not exist`);
+    if (unknown !== undefined) {
+      throw new RangeError(`cannot replace the function ${part}.${unknown}: it does not exist`);
+    }
     cores[part] = { ...cores[part], ...functions };
   }
   return cores as typeof CORES;

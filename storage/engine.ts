@@ -23,14 +23,16 @@ export function checkChanges(changes: readonly Change[]): void {
   let sizeBytes = 0;
   for (const { partition, key, record } of changes) {
     if (key.length === 0 || key.length > LIMITS.storedKeyBytes) {
-      throw new RangeError(`a key has 1 to ${LIMITS.storedKeyBytes} bytes, not ${key.length}`);
+      throw new RangeError(`a key must have 1 to ${LIMITS.storedKeyBytes} bytes, not ${key.length}`);
     }
     if (!Number.isInteger(partition) || partition < 0 || partition >= LIMITS.partitions) {
       throw new RangeError(`a partition must be 0 to ${LIMITS.partitions - 1}, not ${partition}`);
     }
     sizeBytes += key.length + (record?.length ?? 0);
   }
-  if (sizeBytes > LIMITS.batchBytes) throw new RangeError(`one write has at most ${LIMITS.batchBytes} bytes`);
+  if (sizeBytes > LIMITS.batchBytes) {
+    throw new RangeError(`one write may have at most ${LIMITS.batchBytes} bytes`);
+  }
 }
 
 /** A key and its record, as a scan returns them. Do not change them. */

@@ -692,7 +692,7 @@ Deno.test("coordinator: a stand-in keeps writes for a replica that is down, and 
   ref.tell("liveness", { node: B, liveness: "down" });
   await put("v");
   await write(SELF, C);
-  assertEquals([await said(), outcomes], [["keep hints of c3", "createVersion a1", "write b2"], ["ok"]]);
+  assertEquals([await said(), outcomes], [["createVersion a1", "keep hints of c3", "write b2"], ["ok"]]);
   const { hinted, sloppyPuts } = await describe();
   assertEquals([hinted, sloppyPuts], [1, 1]);
   await get();

@@ -60,7 +60,9 @@ export function decodeGossip(bytes: Uint8Array): Gossip | null {
     const isAnswer = reader.flag();
     const digest = { epoch: reader.u64(), checksum: reader.u32() };
     const count = reader.u8();
-    if (count > MOST_RUMOURS) throw new LayoutError("the gossip message has too many rumours");
+    if (count > MOST_RUMOURS) {
+      throw new LayoutError("the gossip message has more entries than a cluster can have members");
+    }
     return { digest, isAnswer, rumours: reader.many(count, RUMOUR_BYTES, () => readRumour(reader)) };
   });
 }
@@ -68,6 +70,8 @@ export function decodeGossip(bytes: Uint8Array): Gossip | null {
 function readRumour(reader: ByteReader): Rumour {
   const [node, life, boot] = [reader.hex(16), reader.u32(), reader.hex(8)];
   const [incarnation, heartbeat, liveness] = [reader.u32(), reader.u64(), LIVENESS[reader.u8()]];
-  if (life === 0 || liveness === undefined) throw new LayoutError("rumour: invalid start number or liveness");
+  if (life === 0 || liveness === undefined) {
+    throw new LayoutError("the gossip message gives a member an invalid start number or state");
+  }
   return { node, life, boot, incarnation, heartbeat, liveness };
 }

@@ -147,7 +147,9 @@ export class NodeJournal implements AsyncDisposable {
   /** Set several values in one record. After a crash, the journal has either all of them or none. */
   async setAll(facts: readonly Fact[]): Promise<void> {
     const own = facts.find(([name]) => OWN.has(name));
-    if (own !== undefined) throw new RangeError(`cannot set ${own[0]}: only the journal itself sets it`);
+    if (own !== undefined) {
+      throw new RangeError(`the journal's entry ${own[0]} is reserved, and cannot be set`);
+    }
     if (facts.length > 0) await this.#set(facts.map(([name, bytes]) => [name, bytes.slice()]));
   }
 

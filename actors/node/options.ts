@@ -125,7 +125,7 @@ export function settingsOf(options: NodeOptions): Settings {
   const { engine = persist ? DEFAULT_ENGINE : "memory", reserveBytes = LIMITS.reserveBytes } = storage;
   if (r > n || w > n) throw new RangeError(`quorum: R = ${r} and W = ${w} must be at most N = ${n}`);
   if (!persist && engine !== "memory") {
-    throw new RangeError(`storage: only the memory engine can do without files, ${engine} cannot`);
+    throw new RangeError(`storage: persist: false needs the engine memory, not ${engine}`);
   }
   if (advertise !== undefined && parseAddress(advertise) === null) {
     throw new RangeError(`advertise: ${advertise} is not host:port`);
@@ -134,7 +134,7 @@ export function settingsOf(options: NodeOptions): Settings {
   if (problem !== null) throw new RangeError(problem);
   if (resp?.host !== undefined && !isLoopback(resp.host) && secrets.length === 0) {
     throw new RangeError(
-      `resp.host: other machines reach ${resp.host}, so clients must log in, and users need a cluster with a secret: ` +
+      `resp.host: other machines can reach ${resp.host}, so clients must log in. This needs a cluster secret: ` +
         `make one with "denamo secret new FILE", start every node with --secret-path FILE, and add users`,
     );
   }

@@ -61,7 +61,9 @@ export function covers(clock: Clock, dot: Dot): boolean {
 
 /** Adds a write and all earlier writes of its actor. @throws {RangeError} when the counter is not 1 to 2^53-1 */
 export function withDot(clock: Clock, dot: Dot): Clock {
-  if (!isCounter(dot.counter)) throw new RangeError(`a counter must be 1 to 2^53-1, not ${dot.counter}`);
+  if (!isCounter(dot.counter)) {
+    throw new RangeError(`a counter in a version vector must be 1 to 2^53-1, not ${dot.counter}`);
+  }
   if (clock.length === 0) return [dot];
   const at = indexOf(clock, dot.actor);
   const present = clock[at]?.actor === dot.actor;

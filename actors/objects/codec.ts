@@ -52,7 +52,9 @@ export class ObjectFormatError extends Error {
 /** Encodes an object. Small encodings share a buffer, so copy the bytes if they are kept for a long time. */
 export function encodeObject(object: StoredObject): EncodedObject {
   const { clock, siblings, replaced } = object;
-  if (clock.length > 0xffff) throw new RangeError(`too many clock entries: ${clock.length}`);
+  if (clock.length > 0xffff) {
+    throw new RangeError(`cannot encode a version vector with ${clock.length} entries: the limit is 65535`);
+  }
   const bytes = slab.take(sizeBytes(object));
   bytes[0] = VERSION;
   let at = putU16(bytes, 1, clock.length);
@@ -142,7 +144,9 @@ export function decodeObject(record: EncodedObject): StoredObject {
   if (fault !== null) throw new ObjectFormatError(fault);
   const count = reader.u32();
   if (count === 0) throw new ObjectFormatError("the object has no siblings");
-  if (count * SIBLING_BYTES > reader.left) throw new ObjectFormatError("too few bytes for all siblings");
+  if (count * SIBLING_BYTES > reader.left) {
+    throw new ObjectFormatError("the object is too short for its number of siblings");
+  }
   const siblings = new Array<Sibling>(count);
   let previous: Dot | null = null;
   let lastIndex = 0;
@@ -188,13 +192,15 @@ export function inThisVersion(record: EncodedObject): EncodedObject {
 function readClock(reader: ObjectReader): Clock {
   const count = reader.u16();
   if (count > LIMITS.clockEntries) {
-    throw new ObjectFormatError(`the object has ${count} clock entries, over ${LIMITS.clockEntries}`);
+    throw new ObjectFormatError(`the version vector has ${count} entries, over ${LIMITS.clockEntries}`);
   }
   const clock = new Array<Dot>(count);
   for (let i = 0; i < count; i++) {
     const actor = reader.actor();
     const counter = reader.counter();
-    if (i > 0 && actor <= clock[i - 1]!.actor) throw new ObjectFormatError("clock entries are not sorted");
+    if (i > 0 && actor <= clock[i - 1]!.actor) {
+      throw new ObjectFormatError("the entries of the version vector are not sorted");
+    }
     clock[i] = { actor, counter };
   }
   return clock;
@@ -208,7 +214,9 @@ function readSibling(reader: ObjectReader, clock: Clock, actorIndex: number): Si
   const crc32c = reader.u32();
   const wallMs = reader.u64();
   const valueBytes = reader.u32();
-  if (tombstone && (valueBytes > 0 || crc32c > 0)) throw new ObjectFormatError("a tombstone has a value");
+  if (tombstone && (valueBytes > 0 || crc32c > 0)) {
+    throw new ObjectFormatError("the object has a tombstone that contains a value");
+  }
   const requestId = reader.hex(ID_BYTES);
   if (flags <= TOMBSTONE) {
     return { dot, requestId, tombstone, value: reader.view(valueBytes), crc32c, wallMs };
@@ -221,7 +229,9 @@ function readSibling(reader: ObjectReader, clock: Clock, actorIndex: number): Si
     ...(flags & TALLIED && { tally: reader.view(reader.u32()) }),
   };
   const { ageMs = -1, tally } = options;
-  if (ageMs >= wallMs) throw new ObjectFormatError("a value is dated after the write that stored it");
+  if (ageMs >= wallMs) {
+    throw new ObjectFormatError("a sibling has invalid times: its value must be older than its last change");
+  }
   if (tally !== undefined && !isTally(tally)) throw new ObjectFormatError("a counter has invalid increments");
   return { dot, requestId, tombstone, value: reader.view(valueBytes), crc32c, wallMs, ...options };
 }
@@ -230,7 +240,7 @@ function readDot(reader: ObjectReader, clock: Clock, actorIndex: number): Dot {
   const entry = clock[actorIndex];
   const counter = reader.counter();
   if (entry === undefined || counter > entry.counter) {
-    throw new ObjectFormatError("the object has a sibling that its clock does not cover");
+    throw new ObjectFormatError("the object has a sibling whose version is missing in the version vector");
   }
   // Usually the dot equals the clock's entry for the same actor. Then the entry itself is returned, to save memory.
   return counter === entry.counter ? entry : { actor: entry.actor, counter };
@@ -246,11 +256,15 @@ function readAlso(reader: ObjectReader, clock: Clock, dot: Dot): Dot[] {
   let previous = dot;
   while (also.length < count) {
     const next = readDot(reader, clock, reader.u16());
-    if (compareDots(previous, next) >= 0) throw new ObjectFormatError("a write's versions are not sorted");
+    if (compareDots(previous, next) >= 0) {
+      throw new ObjectFormatError("the version ids of a sibling are not sorted");
+    }
     also.push(next);
     previous = next;
   }
-  if (also.length === 0) throw new ObjectFormatError("a retried write has only one version");
+  if (also.length === 0) {
+    throw new ObjectFormatError("a sibling is marked as having several version ids, but has only one");
+  }
   return also;
 }
 

@@ -82,9 +82,12 @@ Deno.test("object codec: a sibling can have several version ids (dots), and an e
   assertEquals(decodeObject(encoded), of);
   const tombstone = object({ also, tombstone: true, value: new Uint8Array(0), crc32c: 0 }, clock);
   assertEquals(decodeObject(encodeObject(tombstone)), tombstone);
-  refused(encodeObject(object({ also: [also[1]!, also[0]!] }, clock)), "versions are not sorted");
-  refused(encodeObject(object({ also: [{ actor: A, counter: 2 }] }, clock)), "versions are not sorted");
-  refused(encodeObject(object({ also: [] }, clock)), "has only one version");
+  refused(encodeObject(object({ also: [also[1]!, also[0]!] }, clock)), "ids of a sibling are not sorted");
+  refused(
+    encodeObject(object({ also: [{ actor: A, counter: 2 }] }, clock)),
+    "ids of a sibling are not sorted",
+  );
+  refused(encodeObject(object({ also: [] }, clock)), "but has only one");
 });
 
 Deno.test("object codec: a decoded value is a view of the encoded bytes, not a copy", () => {
@@ -143,7 +146,7 @@ Deno.test("object codec: every combination of optional fields is encoded, and it
 
 Deno.test("object codec: an optional field with a wrong value is refused", () => {
   const { wallMs } = object().siblings[0]!;
-  refused(encodeObject(object({ ageMs: wallMs })), "is dated after the write");
+  refused(encodeObject(object({ ageMs: wallMs })), "has invalid times");
   for (const contentType of ["", "text/\nplain"]) {
     refused(encodeObject(object({ contentType })), "content type");
   }
@@ -168,10 +171,10 @@ Deno.test("object codec: if bytes break a rule of the layout, they are refused w
   refused(patched(AT.counter, [0, 0, 0, 0, 0, 0, 0, 0]), "a counter of 0");
   refused(patched(AT.counter, [0, 0x20, 0, 0, 0, 0, 0, 0]), "past 2^53-1");
   refused(patched(AT.dot, [0, 0, 0, 0, 0, 0, 0, 0]), "a counter of 0");
-  refused(patched(AT.dot, [0, 0, 0, 0, 0, 0, 0, 3]), "does not cover");
-  refused(patched(AT.index, [0, 1]), "does not cover");
+  refused(patched(AT.dot, [0, 0, 0, 0, 0, 0, 0, 3]), "missing in the version vector");
+  refused(patched(AT.index, [0, 1]), "missing in the version vector");
   refused(patched(AT.flags, [64]), "unknown flags");
-  refused(patched(AT.flags, [1]), "a tombstone has a value");
+  refused(patched(AT.flags, [1]), "the object has a tombstone that contains a value");
   refused(patched(AT.wall, [0xff]), "past 2^53-1");
   refused(patched(AT.length, [0xff, 0xff, 0xff, 0xff]), "cut short");
   refused(patched(AT.replaced, [0xff, 0xff]), "cut short");
@@ -190,11 +193,11 @@ Deno.test("object codec: if bytes break a rule of the layout, they are refused w
   refused(listing(concatBytes(...many)), `over ${LIMITS.replacedRequests}`);
   refused(
     encodeObject(object({ tombstone: true, value: new Uint8Array(0), crc32c: 1 })),
-    "a tombstone has a value",
+    "the object has a tombstone that contains a value",
   );
   const two = clockOf({ actor: A, counter: 2 }, { actor: B, counter: 2 });
-  refused(encodeObject(object({}, two.toReversed())), "clock entries are not sorted");
-  refused(encodeObject(object({}, [two[0]!, two[0]!])), "clock entries are not sorted");
+  refused(encodeObject(object({}, two.toReversed())), "the entries of the version vector are not sorted");
+  refused(encodeObject(object({}, [two[0]!, two[0]!])), "the entries of the version vector are not sorted");
   const [sibling] = object().siblings;
   const of = (...siblings: Sibling[]) => encodeObject({ clock: two, siblings, replaced: NONE });
   refused(of(sibling!, sibling!), "siblings out of order");

@@ -69,7 +69,9 @@ function readTally(reader: ByteReader): Tally {
     const actor = reader.hex(ID_BYTES);
     const [counter, total] = [reader.u64(), readSum(reader)];
     const [seenCounter, seenTotal] = [reader.u64(), readSum(reader)];
-    if (actor <= last || !isCounter(counter) || seenCounter > counter) throw new LayoutError("a bad counter");
+    if (actor <= last || !isCounter(counter) || seenCounter > counter) {
+      throw new LayoutError("the encoded increments of a counter are not valid");
+    }
     entries.push({ actor, counter, total, seenCounter, seenTotal });
     last = actor;
   } while (reader.left > 0);

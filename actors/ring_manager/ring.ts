@@ -106,7 +106,9 @@ export function ownersOf(ring: Ring, partition: number): PartitionOwners {
     placements.set(ring, all);
   }
   const placed = all[partition];
-  if (placed === undefined) throw new RangeError(`no partition ${partition}: there are ${ring.partitions}`);
+  if (placed === undefined) {
+    throw new RangeError(`partition ${partition} does not exist: the ring has ${ring.partitions} partitions`);
+  }
   return placed;
 }
 

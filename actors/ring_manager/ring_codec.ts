@@ -127,7 +127,9 @@ function failed(code: "damaged" | "newer-format" | "unsound", message: string): 
 
 function readRing(reader: ByteReader): Ring {
   const format = reader.u8();
-  if (format !== FORMAT && format !== FORMAT_OF_REST) throw new LayoutError(`unknown format ${format}`);
+  if (format !== FORMAT && format !== FORMAT_OF_REST) {
+    throw new LayoutError(`the ring has the unknown format ${format}`);
+  }
   const clusterId = reader.hex(16);
   const cluster = reader.name();
   const epoch = reader.u64();

@@ -175,5 +175,5 @@ const RELATIONS = {
   "the default deadline must be allowed": LIMITS.defaultDeadlineMs <= LIMITS.deadlineMs,
 };
 for (const [relation, holds] of Object.entries(RELATIONS)) {
-  if (!holds) throw new Error(`contradictory limits: ${relation}`);
+  if (!holds) throw new Error(`the limits in limits.ts break this rule: ${relation}`);
 }

@@ -22,7 +22,9 @@ export class Mailbox<T> {
 
   /** @param capacity a positive integer, or `Infinity` if something else limits the queue */
   constructor(capacity: number) {
-    if (!(capacity >= 1)) throw new RangeError(`a mailbox cannot hold ${capacity} messages`);
+    if (!(capacity >= 1)) {
+      throw new RangeError(`the capacity of a mailbox must be at least 1, not ${capacity}`);
+    }
     this.capacity = capacity;
   }
 

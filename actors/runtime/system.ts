@@ -140,7 +140,7 @@ export class ActorSystem {
   }
 
   /** Crash an actor as if its handler had thrown `error`. Ignored if it is not running. Throws if it does not exist. */
-  crash(actorName: string, error: Error = new Error("crashed on request")): void {
+  crash(actorName: string, error: Error = new Error("a test made this actor crash")): void {
     const cell = this.#cells.get(actorName);
     if (cell === undefined) throw new Error(`there is no actor ${actorName}`);
     cell.crash(error);

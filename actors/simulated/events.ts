@@ -121,7 +121,11 @@ export class Events {
     const event = this.#pop();
     if (event.at > this.now) this.#sinceAdvance = 0;
     else if (++this.#sinceAdvance > STANDSTILL) {
-      throw new Error(`time stands still at ${this.now} ms; events: ${this.trace().slice(-5).join("; ")}`);
+      throw new Error(
+        `the simulation is stuck in a loop at ${this.now} ms; last events: ${
+          this.trace().slice(-5).join("; ")
+        }`,
+      );
     }
     this.now = event.at;
     const { owner } = event;

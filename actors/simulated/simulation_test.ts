@@ -136,7 +136,7 @@ Deno.test("simulation: an endless loop of events at the same time causes an erro
   const run = () => {
     for (;;) events.step();
   };
-  assertThrows(run, Error, "time stands still at 0 ms");
+  assertThrows(run, Error, "stuck in a loop at 0 ms");
 });
 
 Deno.test("simulation: the clocks of machines can differ and drift, but monotonic time never goes back", async () => {

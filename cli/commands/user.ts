@@ -57,7 +57,7 @@ async function setPassword(
   const { authority } = await client.admin("users", {});
   if (authority === null) {
     const advice = 'make one with "denamo secret new FILE", and start every node with --secret-path FILE';
-    throw new CommandError(`users need a cluster with a secret: ${advice}`);
+    throw new CommandError(`users can be added only if the cluster has a secret: ${advice}`);
   }
   const { random } = await context.environment();
   const password = random.bytes(PASSWORD_BYTES).toBase64({ alphabet: "base64url" });

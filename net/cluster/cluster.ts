@@ -315,7 +315,7 @@ export class Cluster implements AsyncDisposable {
   /** Throw if no task runs in the simulation: its time stands still then, and the call would never end. */
   #mustRun(call: string): void {
     if (this.simulation === null || this.#isRunning) return;
-    throw new Error(`${call}: in a simulation, time passes only while run() is running`);
+    throw new Error(`${call} must be called within run(), because simulated time passes only there`);
   }
 
   /**
@@ -325,7 +325,9 @@ export class Cluster implements AsyncDisposable {
   async heal(): Promise<void> {
     this.#mustRun("heal");
     const mustStart = (isUp?: boolean) => {
-      if (isUp === false) throw new Error(`not all nodes start: ${this.troubles.at(-1)?.what}`);
+      if (isUp === false) {
+        throw new Error(`some nodes cannot be started; the last fault was: ${this.troubles.at(-1)?.what}`);
+      }
     };
     this.#isSeeded = this.#machines.some(({ moves }) => moves > 0);
     const recovery = new Recovery(

@@ -37,7 +37,7 @@ export function validateOptions({ nodes = 3, machines = nodes, seed, faults }: C
   const counts = { nodes, machines, seed: seed ?? 0 };
   for (const [name, count] of Object.entries(counts)) {
     if (!Number.isSafeInteger(count) || count < 0) {
-      throw new RangeError(`${name}: ${count} is not a whole number from 0 on`);
+      throw new RangeError(`${name}: expected a whole number of at least 0, not ${count}`);
     }
   }
   if (nodes < 1 || machines < nodes) {
@@ -45,7 +45,9 @@ export function validateOptions({ nodes = 3, machines = nodes, seed, faults }: C
   }
   if (faults === undefined) return;
   if (seed === undefined) throw new TypeError("faults need a simulation: set the option seed");
-  if (!Array.isArray(faults)) throw new TypeError("faults: expected a list of kinds, or a timetable");
+  if (!Array.isArray(faults)) {
+    throw new TypeError("faults: expected a list of kinds of faults, or a list of faults with times");
+  }
   const timetable = faultShape(machines, real(0, MOST_MS));
   for (const [index, fault] of (faults as readonly (FaultKind | Fault)[]).entries()) {
     if (typeof fault !== "string") timetable(fault, `faults[${index}]`);

@@ -29,7 +29,7 @@ export class Recovery {
       }
       if (waitedMs >= limitMs) {
         if (await this.#areStrangers(late)) return;
-        throw new Error(`not all nodes serve: ${[...states.values()].join(", ")}`);
+        throw new Error(`some nodes do not serve requests: ${[...states.values()].join(", ")}`);
       }
       await this.cluster.sleep(POLL_MS);
     }

@@ -100,8 +100,10 @@ export class TraceExport {
       await writeAll(connection, encodeUtf8(`${head.join("\r\n")}\r\n\r\n`));
       await writeAll(connection, body);
       const [, status] = /^HTTP\/1\.\d (\d{3})/.exec(await readLine(connection)) ?? [];
-      if (status === undefined) throw new Error("the collector does not speak HTTP");
-      if (!status.startsWith("2")) throw new Error(`the collector answered with the HTTP status ${status}`);
+      if (status === undefined) throw new Error("the trace collector's answer is not HTTP");
+      if (!status.startsWith("2")) {
+        throw new Error(`the trace collector answered with the HTTP status ${status}`);
+      }
     } finally {
       timer.cancel();
       connection.close();

@@ -95,7 +95,7 @@ Deno.test("a control message of an unregistered type is neither sent nor deliver
   echo.tell("shout", { n: 1 }); // opens the connection
   await simulation.runFor(10);
   b!.seen.length = 0;
-  assertThrows(() => echo.tell("local", {}), RangeError, "not sent between nodes");
+  assertThrows(() => echo.tell("local", {}), RangeError, "must not be sent to another node");
   // Node 3 sends messages that are not in the registry nevertheless.
   const channel = new Channel(await dial(simulation, 2), simulation.environment("c").clock);
   await simulation.complete(greet(channel, { ...a!.facts, nodeId: idOf(3) }));

@@ -144,7 +144,7 @@ function subscription(kind: Kind, verb: string, isWanted: boolean): Command {
     run(client, names) {
       const { subscriptions } = client;
       if (names.some(({ length }) => length > LIMITS.keyBytes)) {
-        throw new ReplyError(`ERR the name of a channel has at most ${LIMITS.keyBytes} bytes`);
+        throw new ReplyError(`ERR the name of a channel may have at most ${LIMITS.keyBytes} bytes`);
       }
       const all = names.length > 0 ? names.map(decodeUtf8) : [...subscriptions[kind]];
       if (isWanted && subscriptions[kind].size + all.length > MOST_SUBSCRIPTIONS) {

@@ -17,7 +17,7 @@ import { latin1 } from "./command_reader.ts";
 import { type Reply, ReplyError } from "./reply.ts";
 
 /** The error if the sum is no integer, because another client has added a fraction at the same time. */
-const NO_INTEGER = "ERR the field was incremented, but now it is no integer of 64 bits";
+const NO_INTEGER = "ERR the field was incremented, but the result is not a 64-bit integer";
 
 async function write(command: string, hash: Collection, words: Arguments): Promise<number> {
   if (words.length % 2 > 0) throw new ReplyError(`ERR wrong number of arguments for '${command}' command`);

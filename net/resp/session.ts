@@ -175,7 +175,7 @@ export class Session {
     this.transaction.sizeBytes += sizeOf(words);
     if (this.transaction.sizeBytes > LIMITS.requestBytesPerConnection) {
       this.transaction.isBroken = true;
-      return new ReplyError(`ERR a transaction has at most ${LIMITS.requestBytesPerConnection} bytes`);
+      return new ReplyError(`ERR a transaction may have at most ${LIMITS.requestBytesPerConnection} bytes`);
     }
     this.transaction.calls.push(call);
     return "QUEUED";

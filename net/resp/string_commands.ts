@@ -112,7 +112,7 @@ function adding(arity: number, summary: string, amountIn: (given?: Uint8Array) =
     const whole = int64In(sum);
     if (whole !== null) return whole;
     // Another client has added a fraction or a huge number at the same time.
-    throw new ReplyError(`ERR the number was incremented, but now it is no integer of 64 bits: ${sum}`);
+    throw new ReplyError(`ERR the number was incremented, but the result is not a 64-bit integer: ${sum}`);
   });
 }
 

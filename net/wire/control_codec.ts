@@ -37,7 +37,7 @@ export class ControlCodec {
       return writeMessage(writer, CONTROL_REPLY, { number }, reply);
     }
     const shapes = this.#find(to.actor, kind);
-    if (!shapes) throw new RangeError(`${to.actor}.${kind} is not sent between nodes`);
+    if (!shapes) throw new RangeError(`the message ${to.actor}.${kind} must not be sent to another node`);
     const now = this.now();
     const remainingMs = remaining(deadline, now);
     if (ask !== undefined) {

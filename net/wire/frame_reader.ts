@@ -126,7 +126,7 @@ export class FrameReader {
     const frame = this.#frame;
     frame.open(this.#bytes, at, end);
     if (frame.more && end - at + PREFIX_BYTES !== this.limitBytes) {
-      throw new WireError("bad-flags", "a message is split, although its first part does not fill a frame");
+      throw new WireError("bad-flags", "a frame announces that more parts follow, but it is not full");
     }
     return frame;
   }

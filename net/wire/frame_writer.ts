@@ -79,7 +79,7 @@ export class FrameWriter extends ByteWriter {
       stamp,
     );
     if (!trace) return;
-    if (trace.length !== TRACE_BYTES) throw new RangeError("a trace context has 25 bytes");
+    if (trace.length !== TRACE_BYTES) throw new RangeError("a trace context must have 25 bytes");
     this.bytes(trace);
   }
 

@@ -67,7 +67,10 @@ export class Hints {
       if (journal.isComplete(segment)) this.#missing.push(segment);
       for (const found of journal.read(segment)) {
         if (found.kind === "damage") {
-          throw new EngineError("io", `reads of ${journal.pathOf(segment)} return different bytes: bad disk`);
+          throw new EngineError(
+            "io",
+            `reads of ${journal.pathOf(segment)} return different bytes each time: the disk is faulty`,
+          );
         }
         // Skip records that cannot be decoded. They were reported when the journal was opened.
         const { storeId = null, changes = [] } = decodeRecord(found) ?? {};

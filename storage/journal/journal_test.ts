@@ -566,7 +566,7 @@ Deno.test("FAULTS 38: a write to a removed file is not acknowledged", async () =
   await world.settle(journal.append(1, [payloadOf(1)]));
   world.place().disk.remove(FIRST);
   const error = await assertRejects(() => world.settle(journal.append(1, [payloadOf(2)])), EngineError);
-  assertEquals([error.code, error.message.includes(`${FIRST}: it was removed`)], ["poisoned", true]);
+  assertEquals([error.code, error.message.includes(`${FIRST}: the file was removed`)], ["poisoned", true]);
 });
 
 Deno.test("FAULTS 38: after a sync fails on a full disk, the journal refuses writes, even if space is freed", async () => {

@@ -139,7 +139,10 @@ export class Writer {
     for (const part of parts) payloadBytes += part.length;
     const sizeBytes = recordBytes(payloadBytes);
     if (this.#queuedBytes > 0 && this.#queuedBytes + sizeBytes > LIMITS.journalBacklogBytes) {
-      throw new EngineError("overloaded", `over ${LIMITS.journalBacklogBytes} bytes wait to be written`);
+      throw new EngineError(
+        "overloaded",
+        `the disk is too slow: over ${LIMITS.journalBacklogBytes} bytes wait to be written`,
+      );
     }
     const isLong = this.#tailEnd + sizeBytes > this.#segmentBytes;
     if (this.#tailEnd > SEGMENT_HEADER_BYTES && (isLong || this.#sealed)) {
@@ -312,7 +315,9 @@ export class Writer {
     try {
       await this.#file.sync();
       // If somebody has removed the file, writes and syncs still succeed. But the data is lost when this process ends.
-      if (!this.#options.disk.exists(path)) throw new DiskError("not-found", path, "it was removed");
+      if (!this.#options.disk.exists(path)) {
+        throw new DiskError("not-found", path, "the file was removed while in use");
+      }
     } catch (error) {
       this.poison(String(error));
       throw this.refusal;

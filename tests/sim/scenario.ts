@@ -190,7 +190,7 @@ function evidenceOf(
  */
 function convictedBy({ at, node, message, fields }: LogLine): Violation[] {
   const say = (checker: string, what: string) => [{ checker, detail: `${at.toFixed(1)} ${node}: ${what}` }];
-  if (message === CRASHED && fields["error"] !== "crashed on request") {
+  if (message === CRASHED && fields["error"] !== "a test made this actor crash") {
     return say("an actor crashed by itself", `${fields["actor"]}: ${fields["error"]}`);
   }
   return message === TWO_RINGS ? say(message, `epoch ${fields["epoch"]}`) : [];

@@ -114,7 +114,7 @@ function adopt(socket: Deno.Conn<Deno.NetAddr>): RealConnection {
     return new RealConnection(socket);
   } catch (error) {
     socket.close();
-    throw new NetworkError("reset", `the other side hung up at once: ${error}`);
+    throw new NetworkError("reset", `the other side closed the connection at once: ${error}`);
   }
 }
 

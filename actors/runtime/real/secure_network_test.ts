@@ -151,7 +151,7 @@ Deno.test("TLS: after a change of the secret, nodes that know only the old secre
     await receive(to, 1);
   }
   await network.renew(await credentialsOf({ secrets: [NEXT] }));
-  await assertRejects(() => old.read(new Uint8Array(1)), NetworkError, "hung up");
+  await assertRejects(() => old.read(new Uint8Array(1)), NetworkError, "other side closed");
   await next.write(Uint8Array.of(2));
   assertEquals(await receive(calledByNext, 1), Uint8Array.of(2));
   const [later, called] = await pair(await knowing(NEXT), listener);

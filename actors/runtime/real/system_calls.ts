@@ -62,7 +62,9 @@ export function asNetworkError(call: SocketCall, error: unknown): NetworkError {
   if (error instanceof NetworkError) return error;
   if (!(error instanceof Error)) return new NetworkError("failed", String(error));
   // When a process is killed, the system closes its socket, but the TLS session is not ended properly.
-  if (error.name === "UnexpectedEof") return new NetworkError("reset", "the other side hung up");
+  if (error.name === "UnexpectedEof") {
+    return new NetworkError("reset", "the other side closed the connection");
+  }
   // The error for a closed socket or listener has a name but no code.
   if (error.name === "BadResource") return new NetworkError("closed", error.message);
   return new NetworkError(socketErrorCode(call, error), error.message);

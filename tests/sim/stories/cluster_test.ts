@@ -50,7 +50,7 @@ Deno.test("an invalid list of faults is refused before any node starts", async (
   await assertRejects(
     () => Cluster.inProcess({ ...SMALL, seed: -4 }),
     RangeError,
-    "seed: -4 is not a whole number from 0 on",
+    "seed: expected a whole number of at least 0, not -4",
   );
 });
 
