@@ -24,7 +24,7 @@ export function beginEarlyStop(): void {
   for (const signal of STOPS) Deno.addSignalListener(signal, stop);
 }
 
-/** Remove the SIGTERM and SIGINT listeners that were set for the time of loading. Resolves to true if one fired. */
+/** Remove the temporary SIGTERM and SIGINT listeners of the startup phase. Resolves to true if a signal arrived. */
 export async function endEarlyStop(): Promise<boolean> {
   if (!isListening) return false;
   isListening = false;

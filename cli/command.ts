@@ -39,7 +39,7 @@ export interface Command<F extends Flags = Flags> {
   /** Example command lines, without the leading `denamo`. */
   readonly examples: readonly string[];
   readonly flags: F;
-  /** The arguments besides flags, as help shows them: `PATH` is required, `[COMMAND]` is optional. Default: none. */
+  /** The positional arguments, as help shows them: `PATH` is required, `[COMMAND]` is optional. Default: none. */
   readonly words?: readonly string[];
   readonly rivals?: readonly (readonly string[])[];
   /** Run the command. Returns the exit code; undefined means {@link EXIT}.done. */

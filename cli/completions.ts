@@ -1,4 +1,4 @@
-/** Writes scripts that complete commands and flags in a shell. They never start denamo: that would take too long. */
+/** Generates shell completion scripts. The scripts are static, because starting denamo on each Tab would be slow. */
 
 import type { Command } from "./command.ts";
 
@@ -9,9 +9,9 @@ export type Shell = typeof SHELLS[number];
 /** The values that an argument accepts: one of these words, a path, or any text. */
 type Values = readonly string[] | "path" | "text";
 
-/** An argument of a command: a flag, or a word that belongs to no flag. */
+/** An argument of a command: a flag or a positional argument. */
 interface Argument {
-  /** The spellings of a flag, such as `-p` and `--port`. Empty for a word. */
+  /** The spellings of a flag, such as `-p` and `--port`. Empty for a positional argument. */
   readonly spellings: readonly string[];
   readonly help: string;
   readonly placeholder: string;
@@ -30,7 +30,7 @@ export function completionScript(shell: Shell, commands: readonly Command[]): st
   return { bash, zsh, fish }[shell](entries, groupsOf(commands));
 }
 
-/** Maps the typed word to the words that may follow: "" to all commands, and `storage` to its subcommands. */
+/** Maps each command group, such as `storage`, to its subcommands. The key "" maps to the top-level commands. */
 function groupsOf(commands: readonly Command[]): Map<string, Choice[]> {
   const groups = new Map<string, Choice[]>([["", []]]);
   for (const [first, some] of Map.groupBy(commands, ({ name }) => name.split(" ")[0]!)) {
@@ -126,7 +126,7 @@ complete -F _denamo denamo
 // --- zsh ---------------------------------------------------------------------------------------------------------
 
 function zsh(entries: readonly Entry[], groups: ReadonlyMap<string, readonly Choice[]>): string {
-  /** The part of a specification for `_arguments` that describes a value. */
+  /** Format the `:message:action` part of a zsh `_arguments` spec, which tells zsh how to complete a value. */
   const value = ({ placeholder, values }: Argument) => {
     const action = values === "path" ? "_files" : values === "text" ? " " : `(${values.join(" ")})`;
     return `:${escaped(placeholder)}:${action}`;

@@ -113,10 +113,10 @@ export type Config = {
   readonly [P in FieldPath]: (typeof FIELDS)[P] extends Flag<infer T> ? T : never;
 };
 
-/** The values from one source: the flags, the variables or the file. Missing fields are taken from the next source. */
+/** The settings from a single source: flags, environment variables or the config file. Any field may be missing. */
 export type PartialConfig = { readonly [P in FieldPath]?: Config[P] | undefined };
 
-/** Fields of RLDB, a Rust project whose configuration files are accepted, too. Their values have no effect. */
+/** Fields that are accepted but ignored, so that config files of RLDB (another key-value store) also work here. */
 const RLDB_ONLY = new Map<string, kind.Kind<unknown>>([
   ["storage_engine", kind.choice("in_memory")],
   ["partitioning_scheme", kind.choice("consistent_hashing")],
@@ -137,7 +137,7 @@ export function variableName(path: FieldPath): string {
   return `DENAMO_${path.replace(".", "_").toUpperCase()}`;
 }
 
-/** The flags of `denamo server`. They have no defaults, because a field may be set by a variable or the file. */
+/** The flags of `denamo server`. They have no defaults, which would override the environment and the config file. */
 export function configFlags(): Flags {
   const absent = { value: undefined };
   return Object.fromEntries(PATHS.map((path) => [flagName(path), { ...FIELDS[path], absent }]));
@@ -160,10 +160,10 @@ export function asTyped(values: Readonly<Record<string, unknown>>): string {
     .join("");
 }
 
-/** This variable contains the cluster's secret itself. `DENAMO_SECRET_PATH` names a file with the secret. */
+/** The environment variable that holds the cluster's secret. The alternative, `DENAMO_SECRET_PATH`, names a file. */
 export const SECRET_VARIABLE = "DENAMO_SECRET";
 
-/** This variable contains a user's credentials. `DENAMO_USER_PATH` names a file with the credentials. */
+/** The environment variable that holds a user's credentials. The alternative, `DENAMO_USER_PATH`, names a file. */
 export const USER_VARIABLE = "DENAMO_USER";
 
 export const PATH_VARIABLE = "DENAMO_CONFIG_PATH";
@@ -171,7 +171,7 @@ export const PATH_VARIABLE = "DENAMO_CONFIG_PATH";
 const NO_FIELDS = [PATH_VARIABLE, SECRET_VARIABLE, USER_VARIABLE, `${USER_VARIABLE}_PATH`];
 const VARIABLES = [...PATHS.map(variableName), ...NO_FIELDS];
 
-/** Matches variables like `DENAMO_SERVICE_HOST`. Kubernetes and Docker set them, and they are not denamo's settings. */
+/** Matches variables that Kubernetes or Docker set for a service named denamo, such as `DENAMO_SERVICE_HOST`. */
 const LINK_NAME =
   /^DENAMO(_\w+)?_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?|ENV_\w+)$/;
 const LINK_VALUE = /^(tcp|udp|sctp):\/\/|^\/[^/]+\/[^/]+$/;
@@ -187,7 +187,7 @@ export function bareText(text: string): string {
   return /^(["']).*\1$/s.test(trimmed) && trimmed.length > 1 ? trimmed.slice(1, -1).trim() : trimmed;
 }
 
-/** Read the fields from the variables. `ignored` has a warning for each variable that Kubernetes or Docker set. */
+/** Read the settings from environment variables. `ignored` warns of settings that Kubernetes or Docker overwrote. */
 export function readVariables(variables: Readonly<Record<string, string>>) {
   const values: Record<string, unknown> = {};
   const problems: string[] = [];

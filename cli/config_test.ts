@@ -41,7 +41,7 @@ Deno.test("config: the configuration files of RLDB, denamo's predecessor, are ac
   }
 });
 
-Deno.test("config: the sample files are valid, and full.json contains every setting that needs no other file", () => {
+Deno.test("config: the sample files are valid, and full.json has all settings except key and certificate paths", () => {
   for (const name of ["node_1", "node_2", "node_3", "member_1", "member_2", "member_3", "full"]) {
     const source = Deno.readTextFileSync(new URL(`./conf/${name}.json`, import.meta.url));
     const { values, problems } = readFile(source);

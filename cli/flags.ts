@@ -40,7 +40,7 @@ export type Parsed<F extends Flags> =
   | { readonly ok: true; readonly values: Values<F>; readonly words: readonly string[] }
   | { readonly ok: false; readonly problem: string };
 
-/** Parse a command line. `words` in the result are the arguments that belong to no flag. */
+/** Parse a command line. The field `words` of the result has the positional arguments. */
 export function parseFlags<F extends Flags>(line: readonly string[], flags: F): Parsed<F> {
   const read = readLine(line, flags);
   if (typeof read === "string") return { ok: false, problem: read };
@@ -64,7 +64,7 @@ export function isHelp(word: string): boolean {
   return word === "--help" || word === "-h";
 }
 
-/** Whether a command line asks for help. After a flag that needs a value, `--help` does not count: it is the value. */
+/** Whether a command line asks for help. `--help` is not a request for help if it is the value of another flag. */
 export function asksForHelp(line: readonly string[], flags: Flags): boolean {
   const spellings = Object.entries(flags)
     .filter(([, flag]) => !takesNoValue(flag))
@@ -74,7 +74,7 @@ export function asksForHelp(line: readonly string[], flags: Flags): boolean {
     .some((word, index, all) => isHelp(word) && !spellings.includes(all[index - 1] ?? ""));
 }
 
-/** Find the text of each flag, and the words that belong to no flag. Returns an error message if the line is wrong. */
+/** Split a command line into flag values and positional arguments. Returns an error message if the line is invalid. */
 function readLine(line: readonly string[], flags: Flags) {
   const bySpelling = new Map<string, string>();
   for (const [name, { short }] of Object.entries(flags)) {

@@ -1,4 +1,4 @@
-/** Reads secrets and certificates from files or variables, never from flags, which all users of a machine can see. */
+/** Reads secrets and certificates from files or environment variables. Flags would expose them to all local users. */
 
 import { LIMITS } from "../actors/runtime/limits.ts";
 import type { Log } from "../actors/runtime/environment.ts";
@@ -39,7 +39,7 @@ export function secretsFrom(terminal: Terminal, path: string | undefined): strin
   return secrets;
 }
 
-/** Returns the credentials of a user or, if no variable gives any, the secrets of the cluster. */
+/** Returns the user's credentials from the environment variables. If none are set, returns the cluster's secrets. */
 export function connectOptionsFrom(terminal: Terminal, addresses: string | string[]): ConnectOptions {
   const variable = (name: string) => bareText(terminal.variables()[name] ?? "");
   const [user, path] = [variable(USER_VARIABLE), variable(`${USER_VARIABLE}_PATH`)];
@@ -77,7 +77,10 @@ export function nodeKeysFrom(terminal: Terminal, config: Config): NodeKeys {
   return { secrets, http };
 }
 
-/** Poll the secrets and certificates, and pass changes to the node once two reads agree: a file may be half written. */
+/**
+ * Poll the secret and certificate files, and give changed contents to the node. A change is applied only after two
+ * consecutive reads return the same contents, because a single read may see a half-written file.
+ */
 export function followKeys(
   node: RunningNode,
   first: NodeKeys,

@@ -15,7 +15,7 @@ export interface Kind<T> {
   fromJson(value: unknown): T | undefined;
 }
 
-/** Create a kind whose values are strings on the command line and also in JSON. */
+/** Create the parsers for a type of value that is written as a string both on the command line and in JSON. */
 function parsed<T>(expected: string, placeholder: string, fromText: (text: string) => T | undefined) {
   const fromJson = (value: unknown) => typeof value === "string" ? fromText(value) : undefined;
   return { expected, placeholder, fromText, fromJson };

@@ -8,7 +8,7 @@ import type { NodeClient } from "./node_client.ts";
 
 export type Tally = ReturnType<Load["take"]>;
 
-/** The counters before the first request. `failures` has the time of each failure. */
+/** Creates a fresh set of request counters. `failures` collects the timestamp of each failed request. */
 const NONE = () => ({ puts: 0, gets: 0, slowestMs: 0, failures: [] as number[] });
 
 export class Load {
@@ -24,7 +24,7 @@ export class Load {
     this.#workers = Array.from({ length: clients }, (_, at) => this.#work(context, at, addressOf(at)));
   }
 
-  /** Returns the number and duration of the requests since the last call. */
+  /** Returns the request counts and the slowest latency since the previous call, and resets the counters. */
   take() {
     const now = performance.now();
     const { failures, ...counts } = this.#counts;

@@ -5,7 +5,7 @@ import type { Paint } from "./paint.ts";
 export const PERMISSIONS: readonly string[] =
   "--no-prompt --allow-net --allow-read --allow-write --allow-env --allow-run".split(" ");
 
-/** Makes the part of V8's heap for new objects larger. This saves CPU time for writes, and costs memory. */
+/** Enlarges the young generation of V8's heap. This makes writes cheaper in CPU time, but uses more memory. */
 export const V8_FLAGS = "--v8-flags=--min-semi-space-size=64,--max-semi-space-size=64";
 
 /** Time limit for a new node to serve requests, and then for all nodes to see each other. */
@@ -36,7 +36,7 @@ export class LocalNode {
     this.name = options.name;
     this.address = `127.0.0.1:${options.port}`;
     const where = ["--port", `${options.port}`, "--storage-path", options.directory, "--storage-reserve=0"];
-    // A compiled program starts itself. Otherwise Deno runs the source.
+    // A compiled denamo binary spawns itself as the node. When run from source, it spawns `deno run main.ts`.
     const main = new URL("./main.ts", import.meta.url).href;
     const run = ["run", "--quiet", V8_FLAGS, ...options.runtimeFlags ?? [], ...PERMISSIONS, main];
     const leading = Deno.build.standalone ? [] : run;
@@ -61,7 +61,7 @@ export class LocalNode {
     });
   }
 
-  /** Resolves when the node prints that it serves. An open port proves nothing: another program may listen there. */
+  /** Resolves when the node prints that it is serving. Probing the port could reach another program instead. */
   async ready(): Promise<void> {
     const deadline = performance.now() + PATIENCE_MS;
     while (!this.#isServing) {
@@ -87,7 +87,7 @@ export class LocalNode {
   }
 }
 
-/** Start a node of a local cluster: `n1`, `n2` and so on. All join `n1`. `print` gets each line of the node's log. */
+/** Start one node of a local cluster, named `n1`, `n2` and so on. Its seed is `n1`. `print` gets its log lines. */
 export function startNumbered(
   index: number,
   ports: readonly number[],
@@ -102,20 +102,20 @@ export function startNumbered(
   return new LocalNode({ name, port: ports[index]!, directory: `${directory}/${name}`, flags: all, onLine });
 }
 
-/** Returns the command with which the user starts denamo, such as `deno task denamo`. Only tests pass arguments. */
+/** Returns the command that the user types to run denamo, such as `deno task denamo`. The parameters are for tests. */
 export function invocation(
   npmCommand: string | undefined = Deno.env.get("npm_command"),
   program: string = Deno.execPath(),
   isInstalled: boolean = Deno.build.standalone || Deno.env.get("INIT_CWD") === undefined, // `deno task` sets INIT_CWD
 ): string {
   if (isInstalled) return "denamo";
-  // npx runs an installed copy of Deno if there is one. The path of that copy does not contain `_npx`, so check the
-  // variable `npm_command`, too.
+  // Detect whether npx started Deno. The path of Deno usually contains `_npx`, but not if npx reused an installed Deno.
+  // So also check the environment variable `npm_command`.
   const npx = npmCommand === "exec" || /[\\/]_npx[\\/]/.test(program);
   return npx ? `npx -y deno@${Deno.version.deno} task denamo` : "deno task denamo";
 }
 
-/** Replace `denamo` at the beginning of a command by {@link invocation}, so that the user can type the command. */
+/** Replace the leading `denamo` in a command by the way this user runs denamo, such as `deno task denamo`. */
 export function typed(command: string): string {
   return command.replace(/^denamo\b/, () => invocation());
 }

@@ -10,7 +10,7 @@ export type NodeClient = Pick<
   | ("submitGet" | "submitPut")
 >;
 
-/** An error message ends with this text if the credentials could not be read, so that no node was contacted. */
+/** The suffix of the error message that says that no node was contacted because the credentials were unreadable. */
 export const NOT_ASKED = "was not contacted";
 
 export async function connectTo(

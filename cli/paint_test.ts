@@ -11,6 +11,6 @@ Deno.test("table: a column is aligned to the right if its heading begins with >"
   assertEquals(table(paint(false), ["node", ">owns"], rows), "node  owns\na        9\nbb      10\n");
 });
 
-Deno.test("chart: it shows the last values, and the tallest character stands for the highest of them", () => {
+Deno.test("chart: a sparkline shows the most recent values, scaled to the highest value shown", () => {
   assertEquals(chart([9, 0, 1, 4, 8], 4), "▁▂▅█");
 });

@@ -1,4 +1,4 @@
-/** The program that `main.ts` loads. Only commands that need a client or a node import one, because that takes long. */
+/** The program that `main.ts` loads. To start fast, it imports the client and node modules only on demand. */
 
 import { type Context, given } from "./command.ts";
 import { run } from "./run.ts";
@@ -24,7 +24,7 @@ export async function main(): Promise<void> {
       return realEnvironment({ node: "denamo" });
     },
   };
-  // Print uncaught errors here. If the runtime printed them, it might wait forever when nobody reads standard error.
+  // Print uncaught errors here, because Deno's own error printing can block forever if nobody reads standard error.
   const fail = (error: unknown) => {
     terminal.err(`denamo: ${error instanceof Error ? error.stack : error}\n`);
     terminal.exit(1);

@@ -7,7 +7,7 @@ import { asksForHelp, describeFlags, isHelp, parseFlags } from "./flags.ts";
 import { isRequestFailure, messageOf, type RequestFailure } from "./node_client.ts";
 import { type Paint, paint } from "./paint.ts";
 
-/** Maps names that other programs give their commands to the commands of denamo. */
+/** Maps command names from other tools, such as `rm`, to the denamo commands that the error message suggests. */
 const SYNONYMS: ReadonlyMap<string, string> = new Map([
   ["set", "put"],
   ["delete", "del"],
@@ -67,7 +67,10 @@ function reportFailure({ terminal }: Context, failure: RequestFailure): number {
   return EXIT_BY_CODE[code] ?? EXIT.failed;
 }
 
-/** Without a command, or with the name of a group such as `storage`, list the commands. Otherwise report an error. */
+/**
+ * Handle a command line that matches no command. If it is empty or names a group such as `storage`, list the available
+ * commands. Otherwise report an unknown command.
+ */
 function runNone(line: readonly string[], commands: readonly Command[], { terminal }: Context): number {
   const helpAt = line.findIndex(isHelp);
   const [first, second] = helpAt < 0 ? line : line.slice(0, helpAt);
@@ -87,7 +90,10 @@ function runNone(line: readonly string[], commands: readonly Command[], { termin
   return helpAt < 0 ? EXIT.usage : EXIT.done;
 }
 
-/** Reports an argument that is not UTF-8. Deno replaces invalid bytes by U+FFFD, so different keys would become one. */
+/**
+ * Returns an error message if an argument is not valid UTF-8. Deno replaces invalid bytes by U+FFFD, so two different
+ * keys could otherwise turn into the same key.
+ */
 function garbled(line: readonly string[], command: Command): string | undefined {
   const argument = line.find((argument) => argument.includes("\ufffd") || !argument.isWellFormed());
   if (argument === undefined) return undefined;

@@ -162,7 +162,7 @@ Deno.test("usage errors: the exit code is 2, and a message says what was expecte
   }
 });
 
-Deno.test("help: for a word that begins several commands, it lists these commands", async () => {
+Deno.test("help: for a command group such as `storage`, it lists the subcommands", async () => {
   for (const line of ["help storage", "storage --help"]) {
     const { code, stdout, stderr } = await denamo(line);
     assertEquals([code, stderr], [0, ""]);
@@ -333,7 +333,7 @@ function machine(nodes: Readonly<Record<string, "runs" | "stopped">>): Environme
   return { disk: disk as unknown as Disk } as Environment;
 }
 
-Deno.test("server: it does not start with an empty directory if the data of a stopped node is next to it", async () => {
+Deno.test("server: it refuses to create a data directory next to the directory of a stopped node", async () => {
   const line = "server -p 4203 --seeds 127.0.0.1:4101,127.0.0.1:4102";
   const world = await denamo(line, { environment: machine({ 4101: "runs", 4103: "stopped" }) });
   assertEquals([world.code, world.started], [2, undefined]);

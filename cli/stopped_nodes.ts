@@ -1,4 +1,4 @@
-/** Finds data of stopped nodes. Data directories are named after ports, so a node on a new port would start empty. */
+/** Finds the data directories of stopped nodes, to catch a restart on another port that would start without data. */
 
 import { type Disk, DiskError } from "../actors/runtime/environment.ts";
 import { namesIn } from "../actors/node/files.ts";

@@ -12,7 +12,7 @@ const FOR_OTHERS = 0o077;
 const TAKE_WINDOW = "\x1b[?1049h\x1b[?25l\x1b[?7l";
 const GIVE_WINDOW = "\x1b[?7h\x1b[?25h\x1b[?1049l";
 
-/** Two signals to stop within this time count as one. */
+/** Two stop signals within this time count as one Ctrl-C, because `deno task` delivers each Ctrl-C twice. */
 const ONE_PRESS_MS = 300;
 
 interface Stream {
@@ -184,9 +184,8 @@ export class RealTerminal {
     };
     const listeners = STOPS.map((signal): [Deno.Signal, () => void] => [signal, handler]);
     if (Deno.build.os !== "windows") {
-      // SIGHUP means that the terminal was closed. It must not end a process that has no terminal, such as a service or
-      // a process started with nohup. Such a process needs a listener that does nothing: without a listener the runtime
-      // lets SIGHUP end the process, even after nohup.
+      // Treat SIGHUP as a stop signal only if the process has a terminal. A service or a nohup process must ignore
+      // SIGHUP. It still needs this listener, because Deno exits on an unhandled SIGHUP even under nohup.
       const hasTerminal = this.interactive || this.watched || Deno.stdin.isTerminal();
       listeners.push(["SIGHUP", () => hasTerminal && handler()]);
     }
@@ -197,12 +196,12 @@ export class RealTerminal {
     return () => listeners.forEach(([signal, listener]) => Deno.removeSignalListener(signal, listener));
   }
 
-  /** From now on, writing does not wait for the reader of the output. Output that is not read in time is dropped. */
+  /** Make all later output non-blocking. If the reader of the output is too slow, output is dropped. */
   neverWait(): void {
     this.#neverWaits = true;
   }
 
-  /** End the process. After {@link RealTerminal.neverWait}, the output gets half a second to be read. */
+  /** Exit the process. If output is non-blocking (`neverWait`), first wait up to half a second to flush it. */
   exit(code: number): void {
     this.giveWindow();
     if (!this.#neverWaits) Deno.exit(code);
@@ -210,7 +209,7 @@ export class RealTerminal {
   }
 }
 
-/** Decode a text file that begins with an ASCII character, as JSON does. Some editors and shells write UTF-16. */
+/** Decode a text file as UTF-8 or UTF-16. The encoding is detected from a BOM or from an ASCII first character. */
 export function textOf(bytes: Uint8Array): string {
   const [first, second] = bytes; // a 0 in one of them means UTF-16
   const isLittle = first === 0xff && second === 0xfe || second === 0;

@@ -64,7 +64,7 @@ export function waterfall(paint: Paint, spans: readonly Span[]): string {
   const wholeMs = Math.max(...roots.map(({ startMs, durationMs }) => startMs + durationMs)) - first;
   const scale = BAR_COLUMNS / Math.max(wholeMs, 0.001);
   const rows: string[][] = [];
-  /** Add a span and its children. `clockMs` is added to the span's start, to correct the clock of its node. */
+  /** Add table rows for a span and its children. `clockMs` shifts the span's start to correct for clock skew. */
   const add = (span: Span, depth: number, parent: Span | null, clockMs: number) => {
     const { id, name, node, durationMs, attributes, error } = span;
     const startMs = withinParent({ ...span, startMs: span.startMs + clockMs }, parent);

@@ -33,7 +33,7 @@ export type { EngineName, NodeOptions };
 
 const CORES = { ...NODE_CORES, listener: LISTENER_CORE };
 
-/** The decisions that a test replaces. `version`: the protocol version to speak, to imitate an older release. */
+/** Functions of a node that a test replaces to simulate bugs. `version` makes the node speak an older protocol. */
 export type NodeCores =
   & { readonly [Part in keyof typeof CORES]?: Partial<(typeof CORES)[Part]> }
   & { readonly version?: Version };
@@ -161,7 +161,7 @@ export class Node implements AsyncDisposable {
   }
 }
 
-/** Opens the other ports of a node, and starts its actors. */
+/** Opens the node's HTTP port, if one is configured, and starts the node's actors. */
 async function serve(
   materials: Materials,
   { http: httpOptions, resp, tracing }: NodeOptions,
@@ -199,7 +199,7 @@ function exportOf(
   return new TraceExport({ endpoint, tracer, network, clock, log });
 }
 
-/** Returns the decision functions of a node. Throws if one of the `replaced` functions does not exist. */
+/** Returns a node's replaceable functions, with a test's overrides applied. Throws if an override is unknown. */
 function coresWith(replaced: Omit<NodeCores, "version">): typeof CORES {
   const cores: Record<string, object> = { ...CORES };
   for (const [part, functions] of Object.entries(replaced)) {

@@ -113,7 +113,7 @@ export async function askAt<K extends AskKind<OperatorProtocol>>(
   } catch (error) {
     if (!(error instanceof DenamoError)) throw error;
     const code = error.definite ? "unreachable" : "timeout";
-    // The message of a failed connection names the address already.
+    // The message of a connection error already includes the address, so only its prefix is removed.
     const message = error.message.replace(/^connect: /, "");
     return {
       ok: false,

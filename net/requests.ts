@@ -40,7 +40,7 @@ import type { ContextSeal } from "./native/context_seal.ts";
 
 export type { PutTerms };
 
-/** Returns why a user may not read or write a stored key; null if he may. `user` is null if nobody has to log in. */
+/** Returns a failure if the key is invalid or the user may not access it; else null. `user` is null without logins. */
 export function refusalOf(user: User | null, role: Role, key: Uint8Array): Failure | null {
   const failure = validateKey(key);
   if (failure !== null || user === null || mayDo(user, role, clientKeyOf(key))) return failure;
@@ -53,13 +53,13 @@ export function sealedItems(listed: ListedItems | Failure, seal: ContextSeal): L
   return { ...listed, items };
 }
 
-/** Ask the actor `lead` to change a value; see `actors/lead/lead.ts`. Never rejects. */
+/** Send a read-modify-write to the actor `lead`, which runs those of one key one after the other. Never rejects. */
 export async function askLead(
   lead: Ref<LeadProtocol>,
   change: LeadProtocol["change"][0],
 ): Promise<ChangeOutcome> {
   try {
-    // Wait longer than `change.timeoutMs`, because the actor `lead` may answer a little later.
+    // Wait longer than the change's own timeout, because the reply may arrive a little after that timeout.
     return await lead.ask("change", change, { timeoutMs: 2 * change.timeoutMs });
   } catch (error) {
     if (!(error instanceof AskError)) throw error;
@@ -94,7 +94,7 @@ export const BAD_CONTEXT: Failure = definitely(
 export class Requests {
   /** The node is stopping, and new requests are refused. */
   isDraining = false;
-  /** The actor that serves the port must pass each `answer` message to this object, and call its `sweep` regularly. */
+  /** The coordinator's client. The port's actor must pass it all `answer` messages, and call its `sweep` regularly. */
   readonly coordinator: CoordinatorClient;
   readonly #lister: Ref<KeyListerProtocol>;
   readonly #lead: Ref<LeadProtocol>;
@@ -114,7 +114,7 @@ export class Requests {
     this.#lead = context.ref<LeadProtocol>("lead");
   }
 
-  /** Read a key, and pass the outcome to `done`. Concurrent reads of a key without `terms` may share one result. */
+  /** Read a key, and pass the outcome to `done`. Concurrent reads without options (`terms`) may share one result. */
   submitGet(user: User | null, key: Uint8Array, terms: GetTerms | undefined, done: Done<GetOutcome>): void {
     const answer = this.#counting(false, done);
     const refusal = this.#refusalOf(user, "read", key);
@@ -147,7 +147,7 @@ export class Requests {
     return this.#sealed(outcome);
   }
 
-  /** Replace all acknowledged values of a key. If several calls wait for one key, only the last value is written. */
+  /** Overwrite all acknowledged values of a key. If several overwrites of a key are queued, only the last is sent. */
   replace(
     user: User | null,
     key: Uint8Array,
@@ -184,7 +184,7 @@ export class Requests {
     };
   }
 
-  /** Make a change that depends on the present value of a key; see `actors/lead/lead.ts`. */
+  /** Run a read-modify-write on a key, such as an increment or a conditional write; see `actors/lead/lead.ts`. */
   async change(user: User | null, key: Uint8Array, change: Change): Promise<ChangeOutcome> {
     const outcome = this.#refusalOf(user, "write", key) ??
       ("value" in change ? validateValue(change.value) : null) ??

@@ -44,7 +44,7 @@ Deno.test("writes that replace all values of a key run one after the other, and 
   ]);
 });
 
-Deno.test("while a key is being read, further reads of it wait, and then share one answer", async () => {
+Deno.test("reads that arrive while their key is being read wait, and are then combined into one new read", async () => {
   const { requests, clock, sent } = created();
   const get = () => requests.get(null, encodeUtf8("k"));
   const first = get();

@@ -37,7 +37,7 @@ import type { LISTENER_CORE } from "./native/listener_options.ts";
 export interface Ports {
   readonly socket: Listener;
   readonly core: typeof LISTENER_CORE;
-  /** The network, without encryption between members. */
+  /** The plain network, without the encryption layer that members use among themselves. */
   readonly openNetwork: Network;
   readonly resp: NodeOptions["resp"];
   readonly http: HttpPort | null;

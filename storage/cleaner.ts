@@ -38,7 +38,7 @@ export interface Cleanable {
   newestDirty(): number;
   /** Append the live records of a segment again. After about every `sliceBytes`, yields how many bytes were copied. */
   rewrite(segment: number, sliceBytes: number): Iterable<number>;
-  /** Append a record without changes. The cleaner calls this so that the log begins a new segment. */
+  /** Append an empty record to the log. The cleaner calls this to make the log start a new segment file. */
   beginSegment(): void;
   /** Called after all segments with a lower number than `segment` were removed. */
   forgetBefore?(segment: number): void;
@@ -95,7 +95,7 @@ export class Cleaner {
     this.#running = running.finally(() => this.#running = null);
   }
 
-  /** Never rejects: after a failure, {@link Cleaner.poke} starts to clean again later. */
+  /** Clean the oldest segments while the log has enough garbage. A failure is logged, and cleaning is retried later. */
   async #cleanWhileWorthwhile(): Promise<void> {
     const { log, clock, directory } = this.#options;
     try {

@@ -63,7 +63,7 @@ for (const name of ["memory", "bitcask"] as const) {
     await close();
   });
 
-  Deno.test(`${name}: when writes are synced later, cleaning loses no value that was synced before`, async () => {
+  Deno.test(`${name}: with periodic syncing, a power cut after segment cleaning loses no synced value`, async () => {
     for (const segmentBytes of [1 << 18, 1 << 23]) {
       const store = await storeOf(name, { intervalMs: 60_000 }, segmentBytes);
       const { world, engine, put, assertLatest, cutPower, close } = store;

@@ -64,7 +64,7 @@ export interface ScanPage {
 export interface EngineStats {
   /** `memory`, `bitcask` or `lsm`. */
   readonly engine: string;
-  /** Number of live keys. `lsm` may report more, because it counts overwritten records until they are compacted. */
+  /** Number of live keys. The LSM engine may overcount, because it counts overwritten records until compaction. */
   readonly keys: number;
   /** Size of all live keys and records. `lsm` may report more, because it also counts overwritten records. */
   readonly liveBytes: number;
@@ -78,7 +78,7 @@ export interface EngineStats {
   readonly compactionDebtBytes: number;
   /** Number of damaged files that {@link Engine.mend} has not rewritten yet. */
   readonly damagedFiles: number;
-  /** How many writes one sync of the disk made durable on average, since the start. 0 before the first sync. */
+  /** The average number of writes per disk sync since the store was opened. 0 before the first sync. */
   readonly writesPerSync: number;
   /** Why the engine refuses writes (`poisoned: …`, `full: …`, `exhausted: …`). Null while it accepts them. */
   readonly refusing: string | null;
@@ -154,8 +154,8 @@ export interface Pace {
 export interface Engine {
   /**
    * The store's id: 16 random bytes as 32 hex digits. Null if the engine keeps nothing on disk. The store gets a new id
-   * if durable data is damaged when it is opened. So a caller that knows the old id notices missing, replaced or
-   * damaged files.
+   * if opening it reveals lost data. So a caller that saved the id can detect missing, replaced or damaged files: the
+   * id no longer matches.
    */
   readonly storeId: string | null;
   /**
@@ -181,7 +181,7 @@ export interface Engine {
   scan(options: ScanOptions): ScanPage | Promise<ScanPage>;
   /** The partitions that have at least one key, in ascending order. */
   partitions(): number[];
-  /** The number of keys in a partition. `lsm` may return more; see {@link EngineStats.keys}. */
+  /** The number of keys in a partition. The LSM engine may overcount; see {@link EngineStats.keys}. */
   count(partition: number): number;
   /** Remove every key of a partition. Resolves when the removal is durable. */
   dropPartition(partition: number): Promise<void>;

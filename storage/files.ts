@@ -32,7 +32,7 @@ export async function makeDurableDirectory(disk: Disk, directory: string): Promi
     try {
       await disk.syncDirectory(path);
     } catch (error) {
-      // The directory belongs to another user. This program has not created it, so it needs no sync.
+      // Access is denied, so this parent directory belongs to another user. We did not create it, and need not sync it.
       if (error instanceof DiskError && error.code === "denied") return;
       throw error;
     }
@@ -56,7 +56,7 @@ export function keepDamaged(disk: Disk, path: string): void {
   if (disk.exists(path) && !wasDamaged(disk, path)) disk.link(path, path + DAMAGED_SUFFIX);
 }
 
-/** Whether {@link keepDamaged} has kept a damaged file of this path. */
+/** Whether the file at `path` was found damaged earlier: {@link keepDamaged} has left a hard link to that version. */
 export function wasDamaged(disk: Disk, path: string): boolean {
   return disk.exists(path + DAMAGED_SUFFIX);
 }

@@ -10,7 +10,7 @@ import type { Operation } from "./testing/operation.ts";
 import { play } from "./testing/stories.ts";
 import { simulatedWorld } from "./testing/worlds.ts";
 
-Deno.test("lsm: a manifest edit that did not fit on a full disk does not return after a power cut (seed 1640261893)", () =>
+Deno.test("lsm: a manifest edit that failed on a full disk does not reappear after a power cut (seed 1640261893)", () =>
   play(ENGINES.lsm, simulatedWorld(1640261893), [
     write([0, 0]),
     { kind: "compact" },
@@ -24,7 +24,7 @@ Deno.test("lsm: a manifest edit that did not fit on a full disk does not return 
     { kind: "pause" },
   ]));
 
-Deno.test("lsm: a manifest edit that a failed sync cut off does not return after a power cut (seed 2147483635)", () =>
+Deno.test("lsm: a manifest edit discarded after a failed sync stays gone after a power cut (seed 2147483635)", () =>
   play(ENGINES.lsm, simulatedWorld(2147483635), [
     write([0, 146]),
     { kind: "copy" },

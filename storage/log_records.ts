@@ -26,7 +26,7 @@ const HEADERS: Uint8Array[] = [];
 
 const NOTHING = new Uint8Array(0);
 
-/** Returns the payload of a {@link CHANGES_RECORD} in parts. They are valid until the next call. */
+/** Encode changes as the payload of a {@link CHANGES_RECORD}. The next call overwrites the returned buffers. */
 export function encodeChanges(changes: readonly Change[]): Uint8Array[] {
   const parts = new Array<Uint8Array>(3 * changes.length);
   for (let i = 0; i < changes.length; i++) {
@@ -78,7 +78,7 @@ export function replayRecord({ type, payload, segment }: JournalRecord, keys: Re
     at = change.end;
   }
   for (const { partition, key, record } of changes) {
-    // The arena keeps a large record by reference, but the payload is valid only during this call.
+    // Copy large records: the key index would keep a reference to them, but `payload` is reused after this call.
     const isLarge = record !== null && record.length >= LARGE_BYTES;
     keys.apply({ partition, key, record: isLarge ? record.slice() : record }, segment);
   }
@@ -88,7 +88,7 @@ export function replayRecord({ type, payload, segment }: JournalRecord, keys: Re
 /** The id of a store; see `Engine.storeId`. */
 export interface StoreId {
   readonly bytes: Uint8Array;
-  /** The newest segment of the log that has a record of the id. */
+  /** The newest log segment in which the id is recorded. */
   readonly segment: number;
 }
 

@@ -23,7 +23,7 @@ Deno.test("FAULTS.md is up to date; if it is not, run `deno task faults --write`
   assertEquals(problems(readTable(Deno.readTextFileSync(TABLE)), allRows()), []);
 });
 
-Deno.test("planted bug is caught: a fault has no test, or the table lacks a test or lists one that does not exist", () => {
+Deno.test("planted bug is caught: a fault has no test, or FAULTS.md omits a test, or FAULTS.md lists a test that does not exist", () => {
   const all = allRows();
   const without = all.filter(({ fault }) => fault !== 61);
   assertEquals(problems(without, without), ["fault 61 has no test"]);
@@ -46,7 +46,7 @@ Deno.test("faults table: a test is listed under every fault in its title", () =>
   assertEquals(rowsOf("storage/testing/checks.ts", source).map(({ fault }) => fault), [41, 56, 57, 12]);
 });
 
-Deno.test("faults table: every test that is listed for a bug of a similar system exists in the listed file", () => {
+Deno.test("FAULTS.md names a test for each known bug of similar databases, and each of these tests exists", () => {
   const table = Deno.readTextFileSync(TABLE);
   for (const [bug, test, path] of ANCESTORS) {
     assert(table.includes(bug) && table.includes(test), `the table lacks ${bug}`);

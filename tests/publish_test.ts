@@ -2,7 +2,7 @@ import { assertEquals } from "../actors/runtime/testing/assert.ts";
 import * as texts from "../net/http/page/texts.ts";
 import { moduleWith } from "./publish.ts";
 
-Deno.test("the texts in the published module are the same as in the files of the dashboard", async () => {
+Deno.test("the module that is generated for publishing embeds the dashboard's files unchanged", async () => {
   const path = Deno.makeTempFileSync({ suffix: ".ts" });
   try {
     Deno.writeTextFileSync(path, moduleWith(texts));
@@ -12,7 +12,7 @@ Deno.test("the texts in the published module are the same as in the files of the
   }
 });
 
-Deno.test("only one published module imports files as text", () => {
+Deno.test("no published module except net/http/page/texts.ts imports files as text", () => {
   const { stdout } = new Deno.Command("git", {
     args: ["grep", "--files-with-matches", 'type: "text" }', "--", "*.ts", ":!tests"],
     cwd: new URL("../", import.meta.url),

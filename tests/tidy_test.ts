@@ -169,7 +169,7 @@ function none(problems: readonly tidy.Problem[]): void {
   if (problems.length > 0) throw new Error(`${problems.length} problems\n${problems.join("\n")}`);
 }
 
-Deno.test("the code has no imports of higher layers, no import cycles between folders, no impure imports in pure files, and no unused files", async (test) => {
+Deno.test("imports respect the layers, form no cycle between folders and keep pure files pure, and no file is unused", async (test) => {
   const graph = importGraph();
   assert(graph.size >= SOURCES.length, "the graph has every source");
   await test.step("files import only lower layers", () => none(tidy.layeringProblems(graph)));
@@ -220,7 +220,7 @@ Deno.test("no line is too long, marks unfinished work, or contains a path that e
   none(texts.flatMap((path) => tidy.textProblems(path, read(path))));
 });
 
-Deno.test("at most a tenth of the product files are long; the test prints all long files and functions", () => {
+Deno.test("at most 10 % of the non-test source files are too long; overlong files and functions are printed", () => {
   const product = SOURCES.filter((path) => !tidy.isTest(path));
   const files = product
     .map((path) => ({ path, lines: read(path).split("\n").length - 1 }))
@@ -344,7 +344,7 @@ Deno.test("tidy: code that only looks like a banned call is accepted", () => {
   none(innocent.flatMap((line) => tidy.bannedCalls("actors/planted.ts", line)));
 });
 
-Deno.test("planted bug is caught: a long line, a mark of unfinished work, a path that exists on only one machine", () => {
+Deno.test("planted bug is caught: a file has an overlong line, a to-do marker or a machine-specific path", () => {
   const text = ["x".repeat(121), "// TO" + "DO: later", 'const p = "/ho' + 'me/me/x";'].join("\n");
   assertEquals(tidy.textProblems("net/a.ts", text).length, 3);
   assertEquals(tidy.longFunctions("a.ts", `function f() {${"\n".repeat(70)}}`).length, 1);

@@ -150,7 +150,7 @@ class Exchange {
     return { ok: false, code: "unreachable", message, definite: false };
   }
 
-  /** Call `ask` for all members, this node included. If no majority has answered, `shortage` in the result says so. */
+  /** Calls `ask` for all members, this node included. If no majority answers, `shortage` is an error message. */
   async #ofMembers<T>(ask: (member: ReturnType<typeof this.member>) => Promise<T | null>) {
     const ids = this.table.options.members();
     const all = await Promise.all(ids.map((id) => ask(this.member(id)).catch((): null => null)));

@@ -81,7 +81,7 @@ async function begin() {
   };
 }
 
-Deno.test("users: after a user was added at one member, every member accepts the user's password, and no other one", async () => {
+Deno.test("users: a user who was added at one member can log in at every member, but only with the right password", async () => {
   const { change, logIn, stop } = await begin();
   assertEquals(await change(A, {}), { ok: true });
   for (const node of IDS) {
@@ -111,7 +111,7 @@ Deno.test("users: an isolated member cannot change users, and checks logins with
   await stop();
 });
 
-Deno.test("users: a member that missed a change of the users can make the next change, and all members accept it", async () => {
+Deno.test("users: a member that missed an update of the user table can still make the next update, and all members accept it", async () => {
   const { change, cut, clock, logIn, stop, tables } = await begin();
   cut.add(C);
   assertEquals(await change(A, {}), { ok: true });

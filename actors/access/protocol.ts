@@ -19,7 +19,7 @@ export type UserOutcome =
 /** The cluster's users, as this node knows them. */
 export type AccessStatus = {
   readonly users: readonly Pick<User, "name" | "role" | "prefixes">[];
-  /** How long ago a majority of the members was last known to have the same table. Null if it never was. */
+  /** The time since a majority of the members was last seen to have this node's table of users. Null if never. */
   readonly ageMs: number | null;
   /** The certificate of the authority that signs the nodes' certificates, as PEM text. Null if there is none. */
   readonly authority: string | null;
@@ -33,7 +33,7 @@ const users: Shape<Uint8Array> = (value, path) => {
 };
 
 export const ACCESS_MESSAGES = {
-  /** Return this member's table, or null if its checksum is `digest`: then the sender has the same table. */
+  /** Return this member's table of users, or null if its checksum equals the sender's checksum `digest`. */
   read: {
     body: record({ digest: nullable(integer(0, 0xffff_ffff)) }),
     reply: record({ users: nullable(users) }),

@@ -27,7 +27,7 @@ export type User = {
   readonly verifier: string;
   /** Grows with each change. When tables are merged, the record with the higher version wins. */
   readonly version: number;
-  /** 8 random bytes as hex. If two records have the same version, the greater stamp wins. */
+  /** A tie-breaker: 8 random bytes as hex. If two records have the same version, the greater `stamp` wins. */
   readonly stamp: string;
 };
 
@@ -58,7 +58,7 @@ function isNewer(user: User, than: User | undefined): boolean {
   return user.stamp > than.stamp;
 }
 
-/** Whether a user has at least the role `needed`, and may use `key`. Without `key`, all keys must be allowed. */
+/** Whether a user has at least the role `needed` and access to `key`, or to all keys if `key` is absent. */
 export function mayDo({ role, prefixes }: User, needed: Role, key?: Uint8Array): boolean {
   if (role === null || ROLES.indexOf(role) < ROLES.indexOf(needed)) return false;
   if (prefixes.length === 0) return true;

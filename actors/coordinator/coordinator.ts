@@ -50,8 +50,8 @@ export interface CoordinatorOptions {
   /** Called when the number of reachable members changes. Below `needed`, this node can neither read nor write keys. */
   readonly onReach: (reached: number, needed: number) => void;
   /**
-   * `sealed` is a round of tombstone collection. This node refuses objects that were read or created in earlier rounds:
-   * they may be older than a collected tombstone, and could bring the deleted value back.
+   * Tombstones are garbage-collected in numbered rounds. This node refuses objects that were read or created before the
+   * round with the number `sealed`, because they could bring back a value whose tombstone is gone.
    */
   readonly collection: Pick<Collection, "sealed">;
   /** The budget for background work, such as read repair. It gets smaller when client requests take too long. */
@@ -95,12 +95,12 @@ type UnderWay = GetUnderWay | PutUnderWay | DeliveryUnderWay;
 export class Coordinator {
   readonly nodes: Nodes;
   readonly #counts = { gets: 0, puts: 0, failures: {} as Record<string, number> };
-  /** The actor that got the outcome of the last request. It is cached, because it usually gets the next one, too. */
+  /** A cached reference to the actor that sent the last answered request. Most requests come from the same actor. */
   #receiver: Ref<OriginProtocol> | null = null;
   readonly #underWay = new NumberMap<UnderWay>();
-  /** Reads whose clients have their answer, oldest first. They only wait for slow replicas, to repair them. */
+  /** Reads that have already answered their clients, oldest first. They wait for slow replicas to do read repair. */
   readonly #lingering = new Set<GetUnderWay>();
-  /** Recent writes that other nodes forwarded to this one, as request id and ticket. Used to ignore duplicates. */
+  /** Maps the id of each recently forwarded write to the sender's request number, to detect duplicate messages. */
   readonly #forwarded = new Recent<RequestId, number>(LIMITS.recentRequests);
   #nextTicket: number;
   /** N, R and W, each limited to the number of members. */
@@ -117,7 +117,7 @@ export class Coordinator {
     this.nodes = new Nodes(options, context, ring, () => this.#wasHeldUp || this.#isSweepLate());
     this.#quorum = this.#quorumIn(ring);
     this.#tellReach();
-    // The numbers of the requests (tickets) begin at random, so that late answers from before a restart match none.
+    // Start the request numbers at a random value, so that a late answer from before a restart matches no new request.
     this.#nextTicket = 1 + context.environment.random.integer(2 ** 20) * 2 ** 32;
   }
 
@@ -266,7 +266,7 @@ export class Coordinator {
     this.#receiver.tell("answer", { ticket, outcome });
   }
 
-  /** Gives a request a new ticket, the number that replicas repeat in answers. Answers with the old one are ignored. */
+  /** Gives a request a new number (`ticket`). Late answers of replicas carry the old number, and are ignored. */
   renew(request: GetUnderWay | PutUnderWay): void {
     this.#underWay.delete(request.ticket);
     request.ticket = this.#nextTicket++;

@@ -321,7 +321,7 @@ Deno.test("coordinator: a read waits for this node's own store until the deadlin
   await system.stop();
 });
 
-Deno.test("coordinator: answers that arrive while the process is paused are read before a silent node counts as failed", async () => {
+Deno.test("coordinator: after a pause of its process, it reads the waiting answers before it counts any replica as failed", async () => {
   const { get, read, outcomes, clock, system } = await begin();
   await get({ r: 3 });
   await read(SELF, NOTHING);
@@ -392,7 +392,7 @@ Deno.test("coordinator: if replicas have a newer ring, requests wait for that ri
   await system.stop();
 });
 
-Deno.test("coordinator: a read ignores replicas whose object may be older than a collected tombstone", async () => {
+Deno.test("coordinator: a read ignores objects that predate the last garbage collection of tombstones", async () => {
   const { get, read, outcomes, system } = await begin({ core: { ...COORDINATOR_CORE, isStale: () => true } });
   await get();
   await read(SELF, held(objectOf(1, 1)));
@@ -433,7 +433,7 @@ Deno.test("coordinator: when connections break, every request that needs them fa
   await system.stop();
 });
 
-Deno.test("coordinator: the latency of each request is reported once to the budget for background work", async () => {
+Deno.test("coordinator: it reports each request's latency once to the rate limiter of background work", async () => {
   const tookMs: number[] = [];
   const budget = { observe: (ms: number) => void tookMs.push(ms), trySpend: () => true };
   const { get, put, read, write, now, clock, system } = await begin({ budget });
@@ -501,7 +501,7 @@ Deno.test("coordinator: the answer to a forwarded write goes to the node that fo
   await system.stop();
 });
 
-Deno.test("coordinator: if another node has already created a write's version, that version is replicated, not a new one", async () => {
+Deno.test("coordinator: if a retried write is already stored, the stored version is replicated and no second version is created", async () => {
   const { put, read, said, system } = await begin();
   const made = objectOf(1, 1);
   const { requestId } = decodeObject(made).siblings[0]!;
@@ -615,7 +615,7 @@ Deno.test("coordinator: a replica with an older ring is sent the current ring, a
   await system.stop();
 });
 
-Deno.test("coordinator: if a replica has the same ring, but denies that it owns the partition, it counts as failed", async () => {
+Deno.test("coordinator: a replica counts as failed if it has the same ring but denies that it owns the partition", async () => {
   const { get, read, taught, outcomes, system } = await begin();
   await get();
   for (const replica of [B, C]) await read(replica, { ok: false, code: "wrong-epoch", epoch: RING.epoch });
@@ -644,7 +644,7 @@ Deno.test("coordinator: a write that used an outdated ring starts again when the
   await system.stop();
 });
 
-Deno.test("coordinator: if a replica has a newer ring that this node has just received, too, the read starts again at once", async () => {
+Deno.test("coordinator: if a replica refuses a read because the ring has changed, and this node has the new ring, the read restarts at once", async () => {
   const { ref, get, read, said, system } = await begin();
   await get();
   const epoch = RING.epoch + 1;
@@ -702,7 +702,7 @@ Deno.test("coordinator: a stand-in keeps writes for a replica that is down, and 
   await system.stop();
 });
 
-Deno.test("coordinator: if all nodes are slow, a stand-in still has time to answer before it counts as failed", async () => {
+Deno.test("coordinator: if all nodes are slow, the substitute for a silent replica still gets enough time to acknowledge a write", async () => {
   const { ref, get, put, read, write, sent, outcomes, clock, system } = await begin(SLOPPY, [], TWO_REPLICAS);
   for (let n = 0; n < 8; n++) {
     await get();
@@ -761,7 +761,7 @@ Deno.test("coordinator: while a partition moves, every write is also sent to the
   await system.stop();
 });
 
-Deno.test("coordinator: at its limit of open requests, it first drops reads that it has already answered, then refuses new requests", async () => {
+Deno.test("coordinator: at its limit of open requests, it first drops reads that only wait for read repair, then refuses new requests", async () => {
   const { ref, get, read, outcomes, describe, clock, now, system } = await begin();
   await get();
   await read(SELF, held(objectOf(1, 1)));
@@ -779,7 +779,7 @@ Deno.test("coordinator: at its limit of open requests, it first drops reads that
   await system.stop();
 });
 
-Deno.test("coordinator: if a write succeeds through the answer of a stand-in, its latency is reported at once", async () => {
+Deno.test("coordinator: if a write succeeds because a substitute node stored a hint, the write's latency is reported at once", async () => {
   const tookMs: number[] = [];
   const budget = { observe: (ms: number) => void tookMs.push(ms), trySpend: () => true };
   const ring = { ...RING, members: [...members, { ...members[0]!, id: "d4".repeat(16) }] };

@@ -9,7 +9,7 @@ import { expiry, WriteQuorum } from "./write_quorum.ts";
 export const COORDINATOR_CORE = {
   partitionOf,
   preferenceList,
-  /** The second list of owners, which a partition has only while it moves. Writes must reach these owners, too. */
+  /** A moving partition has old and new owners. Returns the group that gets writes but does not serve reads. */
   othersOf: (...of: Parameters<typeof ownersOf>): ReturnType<typeof ownersOf>["others"] =>
     ownersOf(...of).others,
   nextCoordinator,

@@ -7,7 +7,7 @@ import type { NodeId } from "../objects/ids.ts";
 import type { PutUnderWay } from "./put_request.ts";
 import { carryMs, LOST_MS } from "./resend.ts";
 
-/** A write for which no version exists yet. */
+/** A client's write for which no node has created a version of the object yet. */
 export type NewWrite = Pick<PutUnderWay, "nodes" | "place" | "request" | "terms" | "tried">;
 
 /**
@@ -41,12 +41,12 @@ function healthyStandIns({ nodes, place: { others, standIns }, terms: { sloppy }
 
 /** How long another node may take to create a version. The time to transfer the value is added. */
 const ATTEMPT_MS = 400;
-/** How long to wait for a version if the node has answered no message at all: then it has probably failed. */
+/** How long to wait for a node to create a version if the node answers no messages at all, and is probably down. */
 const SILENT_ATTEMPT_MS = 150;
 
 /** One attempt to create the version of a write: the node `coordinator` is asked to create it. */
 export class Creation {
-  /** Whether this node has stopped waiting for the node that it asked. That node may still have created the version. */
+  /** Whether this node has given up waiting for `coordinator`, which may have created the version anyway. */
   isAbandoned = false;
   readonly #askedAt: number;
 

@@ -21,9 +21,9 @@ export interface Delivery extends Omit<ReplicaWrite, "from" | "ticket"> {
 }
 
 export class DeliveryUnderWay {
-  /** Whether the handoff has been told the result. */
+  /** Whether the result of this delivery was reported to the `handoff` actor. */
   settled = false;
-  /** Always false: a delivery does not start again under a newer ring. Instead, the handoff starts a new delivery. */
+  /** Always false: a delivery is not restarted when the ring changes. The `handoff` actor starts a new one instead. */
   readonly outdated = false;
   readonly #write: ReplicaWrite;
   readonly #resend: Resend;

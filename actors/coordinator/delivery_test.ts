@@ -75,7 +75,7 @@ Deno.test("hint delivery: a hint is sent again to every silent replica, and the 
   assertEquals(fates, ["arrived"]);
 });
 
-Deno.test("hint delivery: a hint is outdated if a replica refuses it as older than a collected tombstone", () => {
+Deno.test("hint delivery: a hint counts as outdated if a replica says that it could revive a deleted value", () => {
   for (const answers of [[COLLECTED, COLLECTED], [OK, COLLECTED], [COLLECTED, OK]] as const) {
     const { delivery, fates } = begin();
     delivery.onReplicaWrote(A!, answers[0]);

@@ -112,7 +112,7 @@ export class GetUnderWay {
     const { values, goneMs } = shownValues(conflicts, object, wallMs);
     const { key } = this.request;
     const context = encodeContext(seenIn(object), key, this.#read.place.ring.clusterId);
-    // Hide deletes for an item, such as a hash field: if one client sets it while another deletes it, it still exists.
+    // For an item, such as a hash field, a write wins over a concurrent delete. So omit the delete's time (`goneMs`).
     const isGoneShown = goneMs !== undefined && !isItemKey(key);
     this.#answer(isGoneShown ? { ok: true, values, context, goneMs } : { ok: true, values, context });
   }

@@ -23,7 +23,7 @@ export interface ReadTerms {
   readonly needed: number;
   /** Whether hints may count in place of replicas that are away. */
   readonly sloppy: boolean;
-  /** Whether to wait for silent nodes until the deadline. By default, they count as lost after one second. */
+  /** Whether to wait until the deadline for nodes that do not answer. By default, the read gives up after a second. */
   readonly patient?: boolean;
   /** Whether to ask all replicas at once. By default, only R of them are asked at first. */
   readonly asksAll?: boolean;
@@ -31,7 +31,7 @@ export interface ReadTerms {
 
 /** A replica has at least this long to answer before others are asked, too. */
 const LATE_MS = 25;
-/** The longest wait before all replicas are asked. They then have time to answer before a silent one fails the read. */
+/** The longest wait before a read asks the remaining replicas. It leaves them time to answer before the read fails. */
 const LATEST_MS = LOST_MS / 4;
 const SILENT: ReadAnswer = { ok: false, code: "unavailable" };
 
@@ -50,7 +50,7 @@ export class KeyRead {
   /** The replicas in the order in which they are asked. The first `#asked` of them were asked already. */
   readonly #order: readonly NodeId[];
   #asked = 0;
-  /** True until an answer is late, missing or an error. Until then, the read need not check whether it must fail. */
+  /** True while no answer is late, missing or an error. While true, the check for an unreachable quorum is skipped. */
   #isHopeful = true;
 
   /** Asks R replicas, or all of them if any member seems to be away. */
@@ -113,7 +113,7 @@ export class KeyRead {
     return this.quorum.settled(this.#order.length - this.#asked);
   }
 
-  /** Called when the client has its answer. If a replica is stale, asks the others, because they may be stale, too. */
+  /** Called after the client is answered. If one replica is stale, reads the remaining ones too, for read repair. */
   lookForStale(): void {
     if (this.#asked < this.#order.length && this.quorum.repairs().length > 0) this.#askOthers();
   }
@@ -145,7 +145,7 @@ export class KeyRead {
     return isImpossible() && !(this.#widen() && !isImpossible()) ? "impossible" : "open";
   }
 
-  /** Whether a node has been silent for so long that it counts as lost. */
+  /** Whether a node has not answered for so long that this read no longer waits for it. */
   isLost(node: NodeId): boolean {
     return this.nodes.isLost(node, this.askedAt) && !this.terms.patient;
   }

@@ -61,7 +61,7 @@ Deno.test("key read: it asks R replicas, succeeds after R answers, and then asks
   assertEquals([read.isSettled, said(), read.quorum.response()?.siblings.length], [true, [], 1]);
 });
 
-Deno.test("key read: if a replica is stale, the read asks the remaining ones after it has answered the client, and repairs them, too", () => {
+Deno.test("key read: if an answer is stale, the read answers the client, then asks the remaining replicas and repairs the stale ones", () => {
   const { read, said, after } = begin();
   said();
   assertEquals([after(NOTHING, "a"), after(HELD, "b")], ["open", "enough"]);
@@ -121,7 +121,7 @@ Deno.test("key read: when a connection to a replica breaks, the nodes that may k
   assertEquals([after(NOTHING, "a"), after(HELD, "e")], ["open", "enough"]);
 });
 
-Deno.test("key read: if replicas refuse to answer, hints are read, as long as R answers are still possible", () => {
+Deno.test("key read: if replicas refuse a read, nodes with hints are asked, unless R is out of reach anyway", () => {
   const { said, after } = begin({ areAllThere: false });
   said();
   assertEquals([after(REFUSED, "b", "c"), said()], ["open", ["hints of d", "hints of e"]]);
@@ -142,7 +142,7 @@ Deno.test("key read: a replica that is silent for 250 ms is asked again, and hin
   assertEquals(after(HELD, "d"), "enough");
 });
 
-Deno.test("key read: after one large answer, the other replicas get more time before they are asked again", () => {
+Deno.test("key read: if one replica returns a large value, the retry to the other replicas is delayed", () => {
   const { read, said, after } = begin({ areAllThere: false });
   after({ ok: true, object: objectOf(1, 1, "x".repeat(2 ** 20)) }, "a");
   said();

@@ -7,7 +7,7 @@
 
 import type { NodeId } from "../objects/ids.ts";
 
-/** If a node is not measured again, its mean falls to half in this time. */
+/** A node's mean latency halves in this time if there is no new measurement, so that slow nodes are tried again. */
 const HALF_LIFE_MS = 10_000;
 /** The weight of a new measurement in the mean. */
 const WEIGHT = 1 / 8;

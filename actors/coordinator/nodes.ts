@@ -66,7 +66,7 @@ export class Nodes {
   /** Grows with each read, so that successive reads begin with different replicas. */
   #turn = 0;
 
-  /** @param isHeldUp whether the process was suspended or busy, so that it may not have read all answers yet */
+  /** @param isHeldUp whether this process was just suspended or busy, so that answers may still be waiting unread */
   constructor(
     { node, core }: CoordinatorOptions,
     readonly context: ActorContext<CoordinatorProtocol>,
@@ -137,7 +137,7 @@ export class Nodes {
     return isSent;
   }
 
-  /** Tells this node's replica store to create a version, or its hint store if the version is kept for `target`. */
+  /** Asks this node's replica store to create a version. If `target` is set, the hint store creates it as a hint. */
   create(createVersion: VersionRequest, target: NodeId | null): boolean {
     const { store, hints } = this.#peer(this.self);
     if (target === null) return store.tell("createVersion", createVersion) === "sent";
@@ -194,7 +194,10 @@ export class Nodes {
     else if (this.#down.delete(node)) this.lost.delete(node);
   }
 
-  /** Whether a node has been silent for `patienceMs` since it was asked. A lost node stays lost until it answers. */
+  /**
+   * Whether a node counts as unreachable: it has answered nothing for `patienceMs` since it was asked. It counts as
+   * unreachable until its next answer.
+   */
   isLost(node: NodeId, askedAt: number, patienceMs: number = LOST_MS): boolean {
     if (this.lost.has(node)) return true;
     if (node === this.self) return false;
@@ -220,10 +223,9 @@ export class Nodes {
   }
 
   /**
-   * How long to wait for these nodes before the request is repeated or sent to others: a multiple of the usual response
-   * time of the fastest one. So a busy cluster, in which all nodes are slow, is not slowed further by extra messages.
-   * The limit is half of `LOST_MS`, the time after which silent nodes count as failed, so that a node that is asked
-   * next still has time to answer.
+   * How long to wait for these nodes before a request is retried or sent to other nodes. The wait is a multiple of the
+   * fastest node's usual response time, so that an overloaded cluster does not get even more messages. It is at most
+   * half of the failure timeout `LOST_MS`, so that the next node still has time to answer.
    */
   patienceMs(nodes: readonly NodeId[]): number {
     let usualMs = Infinity;
@@ -242,7 +244,7 @@ export class Nodes {
     this.read(node, { ...question, deadline: now + LOST_MS });
   }
 
-  /** The nodes to ping because they stopped answering. Omits those that gossip calls down: it reports their return. */
+  /** The unresponsive nodes to ping. Nodes that the gossiper reports as down are omitted: it also reports recovery. */
   toProbe(): readonly NodeId[] {
     return [...this.lost].filter((node) => !this.#down.has(node));
   }

@@ -22,7 +22,7 @@ function firstOfThree() {
   return { nodes, ids, members, ring };
 }
 
-Deno.test("nodes: a request waits four times as long as the fastest other node usually needs, but at most 500 ms", () => {
+Deno.test("nodes: a request is repeated after four times the usual latency of the fastest remote replica, but after 500 ms at the latest", () => {
   const { nodes, ids } = firstOfThree();
   const [self, fast, slow] = ids as [string, string, string];
   for (let i = 0; i < 200; i++) {

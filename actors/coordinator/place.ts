@@ -17,11 +17,11 @@ import type { CoordinatorCore } from "./core.ts";
 export class Place {
   /** The owners of the partition, in order of preference. */
   readonly replicas: readonly NodeId[];
-  /** The second list of owners, which the partition has only while it moves. Writes must reach these owners, too. */
+  /** While the partition moves, it has old and new owners. This is the group that gets writes but serves no reads. */
   readonly others: readonly NodeId[];
   /** All nodes that a write is sent to: `replicas` and `others`. */
   readonly recipients: readonly NodeId[];
-  /** The orders in which reads ask the replicas. This node comes first, and the others take turns in second place. */
+  /** The orders in which reads ask the replicas. If this node is a replica, it is first; the others rotate. */
   readonly orders: readonly (readonly NodeId[])[];
   #hintHolders: readonly NodeId[] | undefined;
   #standIns: readonly NodeId[] | undefined;

@@ -14,7 +14,7 @@ const IDS = members.map(({ id }) => id);
 const seed = { clusterId: "00".repeat(16), cluster: "c", n: 3, partitions: 2, member: members[0]! };
 const RING: Ring = { ...createRing(seed), members, owners: [[0, 1, 2], [4, 2, 3]] };
 
-Deno.test("stand-ins: the next partition's owners are chosen first, then other members, but no replicas of the key", () => {
+Deno.test("stand-ins: hints go first to the next partition's owners, then to other members, but never to the key's own replicas", () => {
   assertEquals(hintHoldersOf(RING, 0), [IDS[4], IDS[3], IDS[5]]);
   assertEquals(hintHoldersOf(RING, 1), [IDS[0], IDS[1], IDS[5]]);
   assertEquals(
@@ -23,14 +23,14 @@ Deno.test("stand-ins: the next partition's owners are chosen first, then other m
   );
 });
 
-Deno.test("stand-ins: the owners of the following partitions are chosen first, in their order, then other members", () => {
+Deno.test("stand-ins: hints go first to the owners of the next partitions in ring order, then to the remaining members", () => {
   const membersOf = (...owners: number[][]) =>
     hintHoldersOf({ ...RING, partitions: owners.length, owners }, 0).map((id) => IDS.indexOf(id));
   assertEquals(membersOf([0, 1], [5, 4], [3, 2]), [5, 4, 3, 2]);
   assertEquals(membersOf([1, 2], [3, 4]), [3, 4, 0, 5]);
 });
 
-Deno.test("stand-ins: neither a leaving node nor an old or new owner of a moving partition is chosen", () => {
+Deno.test("stand-ins: hints never go to a leaving node, or to the old or new owners of a moving partition", () => {
   const motions = [{ partition: 0, phase: "copying", others: [1, 2, 3] } as const];
   const change = { since: 2, joining: null, leaving: null, gone: [], motions };
   assertEquals(hintHoldersOf({ ...RING, epoch: 2, change }, 0), [IDS[4], IDS[5]]);

@@ -95,7 +95,7 @@ export interface ClientRequest extends Origin, Traced {
   readonly key: Uint8Array;
   /** Whether stand-ins may count in place of replicas that are away. If absent, the node's configuration decides. */
   readonly sloppy?: boolean | undefined;
-  /** Whether to wait for silent nodes until the deadline. By default, they count as lost after one second. */
+  /** Whether to wait until the deadline for nodes that do not answer. By default, they are given up after a second. */
   readonly patient?: boolean;
   /** The time at which the sender stops waiting, on the local monotonic clock. */
   readonly deadline: number;
@@ -120,8 +120,8 @@ export interface PutRequest extends ClientRequest {
    */
   readonly replace?: boolean | undefined;
   /**
-   * Whether another node may have made this write already, because it got the write and did not answer. If so, the
-   * coordinator first asks R replicas whether they know the request id. It creates a version only if they do not.
+   * Whether this write was sent to another node before, which did not answer but may have executed it. If true, the
+   * coordinator first asks R replicas for the request id, and creates a new version only if none of them has it.
    */
   readonly again?: boolean;
   /** How many replicas must acknowledge the write; 0 means the configured W. */
@@ -133,8 +133,8 @@ export interface PutRequest extends ClientRequest {
   /** The media type of the value, as the client gave it. */
   readonly contentType?: string | undefined;
   /**
-   * When the present value was written. Only set if this write changes the expiry time, or deletes an expired value.
-   * The new version keeps this old time, so that a value that another client sets meanwhile is newer, and wins.
+   * The time when the key's current value was written. Only set if this write changes the expiry time, or deletes an
+   * expired value. The new version keeps this timestamp, so that a concurrent write of a new value wins over it.
    */
   readonly ageMs?: number | undefined;
   /**
@@ -146,7 +146,7 @@ export interface PutRequest extends ClientRequest {
   readonly requestId: RequestId;
   /** Whether another coordinator forwarded the write to this node. If so, this node does not forward it again. */
   readonly forwarded: boolean;
-  /** Only with `forwarded`: whether this node creates the version although it does not own the key. */
+  /** Whether the receiver of a forwarded write acts as a stand-in: it creates the version without owning the key. */
   readonly asStandIn?: boolean;
 }
 
@@ -200,7 +200,7 @@ export interface CoordinatorStatus {
   readonly failures: Readonly<Record<string, number>>;
   /** Writes that were forwarded to other coordinators. */
   readonly forwarded: number;
-  /** How often a write was tried at another node, because the node before it did not create a version in time. */
+  /** How often a write was retried at another node, because the previous node did not create a version in time. */
   readonly failovers: number;
   /** How many stale replicas got the merged object after a read. */
   readonly readRepairs: number;

@@ -44,7 +44,7 @@ export interface PutTerms extends ReadTerms {
   readonly r: number;
 }
 
-/** How long this node waits for versions that it lacks, before it creates a new version. */
+/** If this node lacks versions that the client has seen, a write waits this long to fetch them from other replicas. */
 const CATCH_UP_MS = 100;
 
 /** After these failures, no other node is tried, because it would fail in the same way. */
@@ -62,7 +62,7 @@ interface Asking {
   readonly name: "asking";
   readonly work: KeyRead;
   readonly coordinator: NodeId;
-  /** Whether an earlier attempt of this write has reached a replica. Then this read fetches the values, too. */
+  /** Whether a replica already has this write from an earlier attempt. If so, its values are read and replicated. */
   readonly isMade: boolean;
 }
 
@@ -85,7 +85,7 @@ export class PutUnderWay {
   #lastFailure: Failure | null = null;
   readonly nodes: Nodes;
 
-  /** @param request the client's request. A write that replaces all values gets its context later, from replicas */
+  /** @param request the client's request. With `replace`, its causal context is filled in later from the replicas */
   constructor(
     public request: PutRequest,
     readonly terms: PutTerms,
@@ -123,23 +123,24 @@ export class PutUnderWay {
     this.#standsInFor = isSelf && !replicas.includes(self)
       ? replicas.find((id) => nodes.isDown(id)) ?? replicas[0]!
       : null;
-    // With `replace`, this node finds out which versions to replace before it forwards the write. If the receiving node
-    // did that, a write that was delayed on the network would also replace writes that were made after it.
+    // A `replace` write overwrites all existing versions. Read these versions here, before forwarding the write. If the
+    // receiver read them, a write that was delayed on the network would also overwrite later writes.
     const isAlone = recipients.length === 1 && recipients[0] === self;
     const asksForContext = this.request.replace && !isAlone;
     if (asksForContext || isSelf && (this.#isAgain || isCutOff(this))) this.#ask(coordinator);
     else this.#createAt(coordinator);
   }
 
-  /** Whether some node may have made this write already. */
+  /** Whether an earlier attempt may already have stored this write on some node. */
   get #isAgain(): boolean {
     return this.request.again === true || this.#inDoubt;
   }
 
   /**
-   * Whether this write must never be retried at a second node. An increment would then be added twice. A change of the
-   * expiry time copies the counter's increments into its version (`objects/tally.ts`). If two nodes each created that
-   * version, only one of the two would be kept, and increments that only the other had copied would be lost.
+   * Whether this write must not be retried at a second node. That is true of two kinds of write:
+   * - An increment, because it would be added twice.
+   * - A change of the expiry time, because its version includes the increments that the creating node has seen
+   *   (`objects/tally.ts`). If two nodes created that version, one copy would be dropped, with its increments.
    */
   get #isOnce(): boolean {
     const { adds, ageMs, value } = this.request;
@@ -153,7 +154,10 @@ export class PutUnderWay {
     this.#fail(this.#lastFailure ?? { code: "unavailable", message, definite: true });
   }
 
-  /** Asks a node to create the version. With `caughtUp`, the node need not have all writes that the client has seen. */
+  /**
+   * Asks a node to create the version. If `caughtUp` is true, the node does so even if it lacks versions that the
+   * client has seen.
+   */
   #createAt(coordinator: NodeId, caughtUp = false): void {
     if (this.#isOnce && this.#inDoubt) {
       const message = "the change may have been made, so it is not repeated";
@@ -323,8 +327,8 @@ export class PutUnderWay {
     const found = question.quorum.response();
     if (found !== null && knows(found, this.request.requestId)) {
       if (isMade) return this.#finish(found, question.quorum.stamp);
-      // Another coordinator has made this write. Read the object with its values, to replicate it. This node must not
-      // create a second version: with `replace`, only the first coordinator knows which versions the write replaces.
+      // Another coordinator has already executed this write. Read the object with its values, and replicate it. Do not
+      // create a second version: it might overwrite other versions than the first one did.
       this.#inDoubt = true;
       this.coordinator.renew(this); // a new request number: late answers without values are ignored
       return this.#ask(coordinator, true);
@@ -360,10 +364,10 @@ export class PutUnderWay {
   }
 
   /**
-   * Called when the client has seen writes that this node has never held. Fetches them from the other replicas before
-   * the version is created. This is necessary because a replica recognizes a late retry of a replaced write only if it
-   * has held that write (`object.ts`, "Retries"). Otherwise the retry would bring the replaced or deleted value back
-   * until the replicas have synchronized.
+   * Fetches versions that the client has seen, but this node lacks, from the other replicas. This happens before the
+   * new version is created, because a replica detects a duplicate write only if it has stored the original
+   * (`object.ts`, "Retries"). Otherwise a late retry of an overwritten write would bring its value back until the next
+   * repair.
    */
   #catchUp(): void {
     this.coordinator.renew(this); // a new request number: late answers without values are ignored
@@ -373,7 +377,7 @@ export class PutUnderWay {
     this.#endCatchUp(work);
   }
 
-  /** When all replicas have answered or the time is up, stores their merged object here, and creates the version. */
+  /** Once all replicas have answered or timed out, stores their merged object locally and creates the version. */
   #endCatchUp(read: KeyRead): void {
     const { self } = this.nodes;
     // If no other replica answers, this node may be cut off and unable to reach W. Then let another node try the write.

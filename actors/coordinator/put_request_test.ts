@@ -163,7 +163,7 @@ Deno.test("put: a replica that fetches missing writes does not wait for slow or 
 
 const ALL = [SELF, ...OTHERS];
 
-Deno.test("put: a write that replaces all values takes its context from the merged clocks of R replicas", () => {
+Deno.test("put: an unconditional overwrite uses the merged version vectors of R replicas as its context", () => {
   const { put, said, created } = begin(ALL, { replace: true, requestId: "56".repeat(16) });
   assertEquals(said, ["ask ab", "ask cd"]);
   put.onReplicaRead(SELF, { ok: true, object: object("old", 1) });
@@ -180,7 +180,7 @@ Deno.test("put: if this node is a key's only replica, it overwrites the key with
   assertEquals(begin([SELF], { replace: true, again: true }).said, ["ask ab"]);
 });
 
-Deno.test("put: a write that replaces all values reads its context before it is forwarded, so it does not replace later writes", () => {
+Deno.test("put: an unconditional overwrite reads its context before it is forwarded, so that it cannot replace later writes", () => {
   const { put, said, forwarded } = begin(OTHERS, { replace: true, requestId: "56".repeat(16) });
   assertEquals([said, forwarded], [["ask cd", "ask ef"], []]);
   for (const replica of OTHERS) put.onReplicaRead(replica, { ok: true, object: object("old", 4) });
@@ -188,7 +188,7 @@ Deno.test("put: a write that replaces all values reads its context before it is 
   assertEquals(decodeSeen(forwarded[0]!.context!, KEY, CLUSTER)?.clock, [{ actor: ACTOR, counter: 4 }]);
 });
 
-Deno.test("put: a repeated `set` creates no second version if a replica already has the first one (7050443)", () => {
+Deno.test("put: a retried overwrite creates no second version if a replica has the first attempt (7050443)", () => {
   const { put, said, forwarded, created, world } = begin(OTHERS, { replace: true, requestId: REQUEST, w: 2 });
   for (const replica of OTHERS) put.onReplicaRead(replica, { ok: true, object: object("made before") });
   assertEquals(said.slice(2), ["read cd", "read ef"]);
@@ -225,7 +225,7 @@ Deno.test("put: if another coordinator has already created the version, it is fe
   assertEquals([seen, created], [[{ actor: ACTOR, counter: 1 }], []]);
 });
 
-Deno.test("put: no second version is created if the only replica that has the first one is disconnected", () => {
+Deno.test("put: a retry creates no second version if the only replica with the first attempt is unreachable", () => {
   const { put, said, created, world } = begin(ALL, { again: true, requestId: REQUEST });
   put.onReplicaRead(SELF, { ok: true, object: null });
   put.onReplicaRead(OTHERS[0]!, { ok: true, object: object("written before") });
@@ -247,7 +247,7 @@ Deno.test("put: no second version is created if the only replica that has the fi
   assertEquals(created, []);
 });
 
-Deno.test("put: if one replica already has the write, the write continues although all other replicas are disconnected", () => {
+Deno.test("put: a retry continues if one replica stores the first attempt, even if all other replicas are disconnected", () => {
   const { put, said, world } = begin(ALL, { again: true, requestId: REQUEST });
   put.onPeerLost(OTHERS[0]!);
   put.onPeerLost(OTHERS[1]!);
@@ -256,7 +256,7 @@ Deno.test("put: if one replica already has the write, the write continues althou
   assertEquals([world.outcome, said.slice(3)], [null, ["read ab", "read cd", "read ef"]]);
 });
 
-Deno.test("put: if no replica knows a repeated write, a version is created", () => {
+Deno.test("put: a retry creates a new version if no replica stores the first attempt", () => {
   const { put, said } = begin(ALL, { again: true, requestId: "56".repeat(16) });
   for (const replica of OTHERS) put.onReplicaRead(replica, { ok: true, object: object("another one") });
   assertEquals(said.slice(3), ["createVersion"]);
@@ -332,7 +332,7 @@ Deno.test("put: a stand-in keeps the write for a replica that is down or refuses
   assertEquals(full.said, ["createVersion", "write cd", "write ef", "hint f0 for cd"]);
 });
 
-Deno.test("put: the next coordinator is told that the one before it may already have created the version", () => {
+Deno.test("put: after a failover, the new coordinator is told that the write may already be stored", () => {
   const unavailable = { ok: false, code: "unavailable", message: "" } as const;
   const falls: Record<string, (put: PutUnderWay, world: { now: number }) => void> = {
     "it was silent": (put, world) => {
@@ -391,7 +391,7 @@ Deno.test("put: if a write cannot be sent to one coordinator, the next one is tr
   assertEquals(begin(OTHERS).world.counts.failovers, 0);
 });
 
-Deno.test("put: once this node has forwarded a write, a version that its own store creates late is not sent to replicas", () => {
+Deno.test("put: if the local store creates a version after the write was forwarded to another node, that version is not replicated", () => {
   const { put, said, forwarded, world } = begin(ALL);
   world.now = 500;
   put.onSweep(world.now);
@@ -485,7 +485,7 @@ Deno.test("put: every reason for which the store refuses a write has an error co
   );
 });
 
-Deno.test("put: if a write has no context, its retry does not take one from the replicas either", () => {
+Deno.test("put: the retry of a write without a causal context is also stored without a context", () => {
   const { put, created } = begin(ALL, { again: true, requestId: "56".repeat(16) });
   for (const replica of ALL.slice(1)) put.onReplicaRead(replica, { ok: true, object: object("old") });
   assertEquals(created.map(({ context }) => context), [null]);
@@ -502,7 +502,7 @@ Deno.test("put: a write that replaces all values asks silent replicas for their 
 
 // --- a replica that lacks what the client has seen ----------------------------------------------------------------
 
-Deno.test("put: a node that fetches missing writes also reads hints if a replica is down", () => {
+Deno.test("put: a replica that catches up before a write also reads hints if another replica is down", () => {
   const isDown = (node: NodeId) => node === OTHERS[1];
   const readBy = (known: Known) => {
     const { put, said } = begin(ALL, { sloppy: true }, [], { hintHolders: [NEW], ...known });
@@ -519,7 +519,7 @@ Deno.test("put: a node that fetches missing writes also reads hints if a replica
   assertEquals(said.slice(4), ["hint ab for cd", "createVersion for cd, caught up"]);
 });
 
-Deno.test("put: if W is 2, a replica that lacks writes creates no version until another replica has answered", () => {
+Deno.test("put: with W = 2, a stale replica creates no new version until another replica has answered its read", () => {
   const after = (w: number, answer: (put: PutUnderWay) => void, replicas = ALL) => {
     const { put, said, forwarded } = begin(replicas, { w });
     put.onCreated(BEHIND);
@@ -619,7 +619,7 @@ Deno.test("put: silent replicas and stand-ins are sent the write again, then a n
   assertEquals(world.outcome?.ok === false && world.outcome.code, "quorum-unmet");
 });
 
-Deno.test("put: the acknowledgement of a stand-in counts only when the last missing replica has been silent for 250 ms", () => {
+Deno.test("put: a hint counts towards W only after the replica that could still complete the quorum has been silent for 250 ms", () => {
   const isDown = (node: NodeId) => node === OTHERS[1];
   const known = { isDown, standIns: [NEW] };
   const { put, world } = begin(ALL, { w: 2, sloppy: true }, [], known);
@@ -661,7 +661,7 @@ Deno.test("put: a request that has failed ignores later answers", () => {
   assertEquals([world.answers, world.outcome?.ok], [1, false]);
 });
 
-Deno.test("put: if W is 2, a node that lacks writes waits longer for other replicas before it forwards the write", () => {
+Deno.test("put: with W = 2, a replica that has missed earlier writes waits 1 s for other replicas before it forwards the new write", () => {
   const { put, forwarded, world } = begin(ALL, { w: 2 });
   put.onCreated(BEHIND);
   put.onReplicaRead(SELF, { ok: true, object: null });

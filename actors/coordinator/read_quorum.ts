@@ -45,7 +45,7 @@ interface Held {
   readonly object: StoredObject;
 }
 
-/** The meaning of a node's answer. `silent`: the answer does not say whether the node has the key. */
+/** What a node's answer says about the key. `silent`: the node failed, so it is unknown whether it has the key. */
 type Finding = Held | "nothing" | "unreadable" | "silent";
 
 const NOBODY: readonly NodeId[] = [];
@@ -73,7 +73,7 @@ export class ReadQuorum {
   #asked: readonly NodeId[];
   /** The answers of the nodes in `#asked`, in the same order. An entry is undefined until the node has answered. */
   readonly #findings: (Finding | undefined)[] = [];
-  /** The first node's answer. `#isMixed` below is true if another node has answered something different. */
+  /** The first answer that arrived. `#isMixed` is true if a later answer differs from it. */
   #first: Finding | undefined;
   #isMixed = false;
   #doubted = NOBODY;
@@ -149,7 +149,7 @@ export class ReadQuorum {
     return this.#asked.slice(first).filter((_, index) => this.#findings[first + index] === undefined);
   }
 
-  /** Whether all replicas have answered, except those that were not asked yet. */
+  /** Whether all replicas that were asked have answered. `unasked` is the number of replicas not asked yet. */
   settled(unasked = 0): boolean {
     return this.#heard + unasked === this.#replicas.length;
   }
@@ -183,8 +183,8 @@ export class ReadQuorum {
       return answer.code === "unreadable" ? "unreadable" : "silent";
     }
     if (answer.object === null) return "nothing";
-    // Each answer says in which round of tombstone collection it was read (its stamp). Keep the earliest: at worst,
-    // replicas then refuse the merged object as too old. With a later round, they might accept a deleted value again.
+    // `stamp` is the round of tombstone collection in which an object was read. Replicas refuse objects from old
+    // rounds, which could bring back deleted values. So the merged object gets the lowest round of its parts.
     this.stamp = Math.min(this.stamp, answer.stamp ?? 0);
     const bytes = answer.object;
     for (const finding of this.#findings) {
@@ -198,7 +198,7 @@ export class ReadQuorum {
   }
 }
 
-/** Merges two objects. If one contains the other, returns the larger one itself: it need not be encoded again. */
+/** Merges two objects. If one already includes all versions of the other, it is returned as is, to save encoding. */
 function united(a: Held, b: Held): Held {
   if (includes(a.object, b.object)) return a;
   if (includes(b.object, a.object)) return b;

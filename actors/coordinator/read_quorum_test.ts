@@ -210,7 +210,7 @@ for (
   Deno.test(`read quorum: planted bug is detected: ${bug}`, () => assert(found(countsLikeTheTwin(make))));
 }
 
-Deno.test("read quorum: planted bugs are detected: repairs omit incomplete replicas, or go to all replicas", () => {
+Deno.test("read quorum: planted bugs are detected: repair skips replicas that lost data, or rewrites all", () => {
   const onlyCounted: Make = (options) => new IgnoresNotWhole(options);
   assert(found(repairsWhatIsStale(onlyCounted)));
   class SendsToAll extends ReadQuorum {
@@ -275,7 +275,7 @@ Deno.test("read quorum: an object whose value does not match its CRC-32C does no
   assertEquals(quorum.repairs().map((repair) => repair.replica), ["a"]);
 });
 
-Deno.test("read quorum: if one replica has all writes, the others are repaired with the bytes of its answer", () => {
+Deno.test("read quorum: if one answer contains all writes, read repair reuses its encoded bytes", () => {
   const quorum = new ReadQuorum({ needed: 2, replicas: ["a", "b", "c"] });
   const bytes = encodeObject(v2);
   quorum.add("a", { ok: true, object: encodeObject(v1), stamp: 7 });

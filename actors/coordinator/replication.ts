@@ -40,7 +40,7 @@ export class Replication {
   /** When to send the object to silent nodes again. Null until the write has taken `LATE_MS`. */
   #resend: Resend | null = null;
   readonly #sentAt: number;
-  /** True until an answer is late, missing or a refusal. Until then, the write need not check whether it must fail. */
+  /** True while no answer is late, missing or a refusal. While true, the check for an unreachable quorum is skipped. */
   #isHopeful: boolean;
 
   constructor(
@@ -114,7 +114,7 @@ export class Replication {
     this.#findStandIns(true);
   }
 
-  /** Whether a node has been silent for so long that it counts as lost. */
+  /** Whether a node has not answered for so long that this write no longer waits for it. */
   #isLost(node: NodeId): boolean {
     const patienceMs = LOST_MS + carryMs(this.#write.object.length);
     return this.nodes.isLost(node, this.#sentAt, patienceMs) && !this.terms.patient;

@@ -16,8 +16,8 @@ export function carryMs(sizeBytes: number): number {
 }
 
 /**
- * If a node has answered nothing for this long after it was asked, it counts as lost. A request that cannot succeed
- * without the lost node fails at once. Its client then tries another node, because this node may be cut off.
+ * A node counts as unreachable if it answers nothing for this long after a request. Requests that need this node for
+ * their quorum then fail at once, so that the client can try another coordinator.
  */
 export const LOST_MS = 1_000;
 
@@ -27,13 +27,13 @@ export class Resend {
   #at: number;
   #sizeBytes = 0;
 
-  /** @param nowMs when the request was first sent @param patienceMs how long to wait at least: `Nodes.patienceMs` */
+  /** @param nowMs when the request was first sent @param patienceMs the minimum delay before the first retry */
   constructor(nowMs: number, sizeBytes = 0, patienceMs = 0) {
     this.#at = nowMs + Math.max(RESEND_MS, patienceMs);
     this.expect(sizeBytes);
   }
 
-  /** Allows time to transfer `sizeBytes` before the next retry. Called when one replica's answer had that size. */
+  /** Delays the next retry by the time that it takes to transfer an answer of `sizeBytes` over a slow network. */
   expect(sizeBytes: number): void {
     const more = Math.max(0, sizeBytes - this.#sizeBytes);
     this.#sizeBytes += more;

@@ -32,7 +32,7 @@ export function expiry(answered: number, needed: number): WriteFailure {
 }
 
 interface WriteQuorumOptions extends QuorumOptions {
-  /** The quorum of the partition's second list of owners. Only set while it moves between old and new owners. */
+  /** While a partition moves, a write needs a quorum of both its old and its new owners. This is the second quorum. */
   readonly others?: QuorumOptions;
   /** Whether stand-ins may count. Ignored while the partition moves. Default: false. */
   readonly sloppy?: boolean;
@@ -225,7 +225,10 @@ export class WriteQuorum {
     };
   }
 
-  /** `timeout` if the quorum could still be met. Otherwise `quorum-unmet`, or a reason that all replicas have given. */
+  /**
+   * The failure code: `timeout` if the quorum could still be met. Otherwise `overloaded` or `ring-changing` if all
+   * replicas refused with that code, and else `quorum-unmet`.
+   */
   #code(isLost?: (node: NodeId) => boolean): FailureCode {
     if (!this.impossible(isLost)) return "timeout";
     const [refusal, ...more] = new Set(this.#replicas.map((replica) => this.#refusal(replica)));

@@ -86,7 +86,7 @@ Deno.test("write quorum: it counts acknowledgements and refusals exactly as a si
   fc.assert(countsLikeTheTwin(real), { numRuns: 5000 });
 });
 
-Deno.test("write quorum: reads find every acknowledged write, and never a write that has certainly failed", () => {
+Deno.test("write quorum: reads find every acknowledged write, and never a write that was definitely refused", () => {
   fc.assert(acknowledgedIsRead(real), { numRuns: 1000 });
 });
 
@@ -168,7 +168,7 @@ const OK: WriteAnswer = { ok: true };
 const LOST: WriteAnswer = { ok: false, code: "unavailable", definite: false };
 const REFUSED: WriteAnswer = { ok: false, code: "hints-full", definite: true };
 
-Deno.test("stand-ins: their acknowledgements do not count while the remaining replicas can still reach W", () => {
+Deno.test("stand-ins: hints on substitute nodes do not count while the key's own replicas can still reach W", () => {
   const quorum = new WriteQuorum({ needed: 2, replicas: ["a", "b", "c"], sloppy: true });
   quorum.add("c", LOST);
   quorum.doubt("c");
@@ -194,7 +194,7 @@ Deno.test("stand-ins: if too few replicas are left to reach W, one stand-in coun
   assert(quorum.enough() && quorum.isSloppy);
 });
 
-Deno.test("stand-ins: their acknowledgements never count for a strict write", () => {
+Deno.test("stand-ins: hints on substitute nodes never count towards a strict write quorum", () => {
   const strict = new WriteQuorum({ needed: 2, replicas: ["a", "b", "c"] });
   for (const [replica, fallback] of [["b", "x"], ["c", "y"]] as const) {
     strict.add(replica, LOST);
@@ -237,7 +237,7 @@ Deno.test("stand-ins: each replica that is down and lacks the write needs a stan
   assertEquals(quorum.wanting(true), ["a"]);
 });
 
-Deno.test("stand-ins: a write does not wait for failed nodes, but its error says that it may have happened", () => {
+Deno.test("stand-ins: if a replica and its substitute are unreachable, the write fails with an unknown outcome", () => {
   const quorum = new WriteQuorum({ needed: 1, replicas: ["a"], sloppy: true });
   const isLost = (node: string) => node === "a";
   assertEquals([quorum.impossible(), quorum.impossible(isLost)], [false, true]);
@@ -247,7 +247,7 @@ Deno.test("stand-ins: a write does not wait for failed nodes, but its error says
   assertEquals(quorum.failure(() => true).definite, false);
 });
 
-Deno.test("stand-ins: their acknowledgements do not count while a partition moves", () => {
+Deno.test("stand-ins: hints on substitute nodes do not count towards W while a partition moves", () => {
   const others = { needed: 2, replicas: ["b", "c", "d"] };
   const quorum = new WriteQuorum({ needed: 2, replicas: ["a", "b", "c"], others, sloppy: true });
   for (const [replica, fallback] of [["c", "x"], ["d", "y"]] as const) {
@@ -259,7 +259,7 @@ Deno.test("stand-ins: their acknowledgements do not count while a partition move
   assert(!quorum.enough() && quorum.impossible());
 });
 
-Deno.test("write quorum: if too few old and too few new owners have answered, the error names the group that lacks more answers", () => {
+Deno.test("write quorum: if a write to a moving partition fails, the error counts the answers of the old or new owners, whichever lack more", () => {
   const answered = (replicas: string[], others: QuorumOptions, ...kept: string[]) => {
     const quorum = new WriteQuorum({ needed: 2, replicas, others });
     for (const replica of kept) quorum.add(replica, OK);

@@ -12,7 +12,7 @@ import type { Member, Ring } from "../ring_manager/ring.ts";
 import { hexId, integer, record, type Shaped } from "../runtime/shape.ts";
 import { hostAndPort } from "../runtime/address.ts";
 
-/** The address of a member, as announced after one start of its process. */
+/** A member's announcement of its current address, which may change whenever its process restarts. */
 export const announcement = record({
   node: hexId(16),
   /** The start number. It grows each time the member's process starts. */
@@ -49,7 +49,7 @@ export class Addresses {
     return members.map((member) => ({ ...member, address: this.of(member) }));
   }
 
-  /** Called when a member itself connects. Its address then replaces any address that was known before. */
+  /** Called when a member connects and states its own address, which replaces any address that was known before. */
   onIntroduced({ node, life, address }: Announcement): void {
     this.#learn({ node, life: Math.max(life, this.#newest(node)?.life ?? 0), address });
   }
@@ -59,7 +59,7 @@ export class Addresses {
     if (announcement.life > (this.#newest(announcement.node)?.life ?? 0)) this.#learn(announcement);
   }
 
-  /** The addresses to send in the next gossip message: this node's own, and in turn those of a few other members. */
+  /** The addresses for the next gossip message: this node's own, and a rotating selection of other members'. */
   toTell(): Announcement[] {
     const own = this.options.own();
     const { members } = this.options.ring();

@@ -24,7 +24,7 @@ Deno.test("cluster clock: if the clocks of two members differ, the earlier time 
   assertEquals(clockOf({ b: TIME }).wallMs(TIME + YEARS, NOW), TIME);
 });
 
-Deno.test("cluster clock: if two of three clocks differ, the time is unknown until the third member reports its clock", () => {
+Deno.test("cluster clock: if two of three members report very different times, the time is unknown until the third member reports", () => {
   for (const wrong of [TIME - 300_000, TIME + YEARS]) {
     const clock = clockOf({ b: wrong });
     clock.setMembers(["self", "b", "c"]);
@@ -44,7 +44,7 @@ Deno.test("cluster clock: it advances with the monotonic clock, even if this nod
   assertEquals(clock.wallMs(TIME + YEARS, NOW + 1_000), TIME + 1_000);
 });
 
-Deno.test("cluster clock: a time from a delayed message is corrected by the next message that arrives faster", () => {
+Deno.test("cluster clock: the error that a delayed message causes is corrected by the next faster message", () => {
   const clock = clockOf({ b: TIME - 30_000, c: TIME - 30_000 });
   clock.hear("b", TIME + 10, NOW + 10);
   clock.hear("c", TIME + 10, NOW + 10);

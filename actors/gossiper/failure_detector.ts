@@ -25,9 +25,12 @@ export interface DetectorOptions {
 
 /** The moving averages cover about this many intervals. */
 const MEMORY = 64;
-/** In the average interval between heartbeats, the initial estimate counts as this many measured intervals. */
+/** The weight of the initial guess in the mean heartbeat interval: the guess counts as this many samples. */
 const PRIOR = 8;
-/** Caps mean^2 / variance of the heartbeat intervals. With almost no variance, one lost message would raise alarm. */
+/**
+ * The upper limit for mean^2 / variance of the heartbeat intervals. Without it, very regular heartbeats would make a
+ * single lost message look like a failure.
+ */
 const MOST_REGULAR = 16;
 
 export class FailureDetector {
@@ -50,7 +53,7 @@ export class FailureDetector {
     this.#lastMs = nowMs;
   }
 
-  /** Called when a member is back after a restart or failure. Its absence does not change the expected interval. */
+  /** Called when a member is back after a restart or failure. The downtime is not counted as a heartbeat interval. */
   onReturn(nowMs: number): void {
     this.#lastMs = nowMs;
   }

@@ -84,7 +84,7 @@ Deno.test("failure detector: with 1 % of messages lost, it finds failures soon, 
   }
 });
 
-Deno.test("failure detector: with gossip, the normal distribution assumed in the paper would cause many false alarms", () => {
+Deno.test("failure detector: the normal distribution of the phi accrual paper would cause many false alarms with gossiped heartbeats", () => {
   const random = dice(1);
   const [meanMs, deviationMs] = [2_500, 2_500 / Math.SQRT2];
   const arrivals = gossiped(meanMs, 2);
@@ -114,7 +114,7 @@ Deno.test("FAULTS 64: a silence of up to 2 s is never suspicious, even after ver
   assertEquals(detector.isSuspicious(nowMs + 2_001), true);
 });
 
-Deno.test("failure detector: the absence of a member does not change how long a later silence counts as normal", () => {
+Deno.test("failure detector: a long outage does not count as a heartbeat interval when phi is calculated", () => {
   const { detector, nowMs } = watch(direct, 200, 1);
   const before = detector.phi(nowMs + 2_000);
   detector.onReturn(nowMs + 3_600_000);

@@ -23,7 +23,7 @@ import { type Gossip, isBehind } from "./rumour.ts";
 /** When the ring changes, at most this many new members get gossip at once. The others get it in later rounds. */
 const MOST_GREETED = 64;
 
-/** The simulator reports a failure if a node logs this message. */
+/** Logged if two nodes have different rings with the same epoch. The simulator treats this message as a failure. */
 export const TWO_RINGS = "two rings have the same epoch";
 
 /** Decisions that a test can replace to plant a bug. */
@@ -40,8 +40,9 @@ export interface GossiperOptions extends ProcessStart {
   readonly heartbeat: { readonly fanout: number; readonly intervalMs: number };
   readonly onLife: (node: NodeId, life: ProcessStart) => void;
   /**
-   * Called when gossip reports another process with this node's id and the same or a higher start number. Probably an
-   * older copy of the disk was put back. The node must then raise its start number, and tell the gossiper (`outlive`).
+   * Called when gossip reports another process with this node's id and the same or a higher start number (a counter of
+   * process starts). The disk was probably restored from an older copy. The node must then raise its start number, and
+   * send the gossiper the message `outlive`.
    */
   readonly onForgotten: (life: ProcessStart) => void;
   readonly addresses: Addresses;
@@ -55,7 +56,7 @@ export interface GossiperOptions extends ProcessStart {
 }
 
 export function gossiper(options: GossiperOptions): ActorSpec<GossiperProtocol> {
-  // This state outlives a restart of the actor. If the heartbeat began at 0 again, other members would ignore it.
+  // Keep this state across restarts of the actor: other members would ignore a heartbeat counter that went back to 0.
   let membership: Membership | null = null;
   return {
     name: "gossiper",

@@ -224,7 +224,7 @@ Deno.test("gossiper: it sends the ring to members with an older ring, and logs a
   await stop();
 });
 
-Deno.test("gossiper: it reports if other members know of a later start of this node, or of a second process with this node's id", async () => {
+Deno.test("gossiper: it reports if gossip shows a higher restart count for this node, or a second process with this node's id", async () => {
   const { hear, message, told, ref, describe, stop } = await begin();
   const other = (life: number) => message({ rumours: [rumour(SELF, { life, boot: "0c".repeat(8) })] });
   const last = () => told().at(-1);

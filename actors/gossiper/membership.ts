@@ -38,7 +38,7 @@ import { compareRumours, type Gossip, type Liveness, MOST_RUMOURS, type Rumour }
 
 export type LivenessChange = Pick<Rumour, "node" | "liveness">;
 
-/** This node's view of a member. `life`, the number of its starts, is 0 until news of the member arrives. */
+/** This node's view of a member. `life` counts the member's process starts; it is 0 until gossip about it arrives. */
 export interface MemberView extends Pick<Rumour, "node" | "liveness" | "life" | "incarnation"> {
   /** The time since the last news of the member; 0 for this node itself. */
   readonly silentMs: number;
@@ -69,7 +69,7 @@ const THRESHOLD = 8;
 /** A suspect member counts as down after this many gossip rounds. Each doubling of the cluster adds a few rounds. */
 const DOWN_ROUNDS = 16;
 const DOWN_ROUNDS_PER_DOUBLING = 4;
-/** A node reports each change in this many messages, times the binary logarithm of the number of members. */
+/** A node gossips each change of a member's state in `RETELL * log2(number of members)` messages. */
 const RETELL = 3;
 /** A gossip round starts early or late by up to this share of the interval, so that nodes do not all send at once. */
 const JITTER = 0.1;
@@ -84,11 +84,11 @@ export class Membership {
   isFenced = false;
   readonly #peers = new Map<NodeId, Peer>();
   #self: Rumour;
-  /** Other processes that have used this node's id, as rumours report them. Maps boot ids to start numbers. */
+  /** Other processes that gossip has reported with this node's id. Maps each one's boot id to its start number. */
   readonly #outlived = new Map<string, number>();
   /** The members of which this node has heard by gossip. The one with the latest news is at the end. */
   readonly #recent = new Set<Peer>();
-  /** The members whose last change this node still passes on. The one with the latest change is at the end. */
+  /** The members whose latest state change this node is still gossiping, ordered from oldest to newest change. */
   readonly #changed = new Set<Peer>();
   #attendedMs = 0;
   #lastMs: number;
@@ -101,7 +101,7 @@ export class Membership {
     this.#self = { node, life, boot, incarnation: 0, heartbeat: 0, liveness: "alive" };
   }
 
-  /** The latest other process that has used this node's id. Null if this process has a higher start number. */
+  /** Another process with this node's id whose start number (a restart counter) is not below ours; or null. */
   get laterLife(): ProcessStart | null {
     const [latest] = [...this.#outlived].sort(([, a], [, b]) => b - a);
     return latest && latest[1] >= this.#self.life ? { bootId: latest[0], life: latest[1] } : null;
@@ -186,7 +186,7 @@ export class Membership {
     return new FailureDetector(options, nowMs);
   }
 
-  /** Advances the clock `#attendedMs`. A long gap counts as one round only, because this node was probably paused. */
+  /** Advances the failure detectors' clock. A long gap counts as one gossip interval: this node was probably paused. */
   #attend(nowMs: number): void {
     const { intervalMs } = this.options;
     const gapMs = nowMs - this.#lastMs;
@@ -225,10 +225,10 @@ export class Membership {
       this.#recent.delete(peer);
       this.#recent.add(peer);
     }
-    // The first rumour about a member is not repeated as a change: other nodes know the member from the ring.
+    // The first rumour about a member is not gossiped as a state change, because the ring already announces the member.
     const isChanged = life > 0 && (!isSameLife || rumour.incarnation > incarnation);
     const isTold = isChanged || rumour.liveness !== liveness;
-    // The member refuted a suspicion, but is suspected again. So the time until it counts as down begins anew.
+    // The member refuted a suspicion, but is suspected again. Restart the timeout after which it is declared down.
     if (isChanged && rumour.liveness === "suspect") peer.suspectMs = this.#attendedMs;
     if (isTold) this.#change(peer, rumour);
     else peer.rumour = rumour;
@@ -259,7 +259,7 @@ export class Membership {
     }
   }
 
-  /** Creates the message for `to`. `known`: the rumours that `to` has just sent; null if the message is no answer. */
+  /** Builds the gossip message for `to`. In a reply, `known` has the rumours that `to` just sent; else it is null. */
   #compose(to: NodeId, known: readonly Rumour[] | null): Gossip {
     const chosen = new Map<NodeId, Rumour>([[this.options.self, this.#self]]);
     const needless = new Set<NodeId>();

@@ -101,7 +101,7 @@ Deno.test("membership: a silent member becomes suspect after five gossip rounds,
   assertEquals(back.changes, [{ node: id(1), liveness: "alive" }]);
 });
 
-Deno.test("membership: the absence of a member does not change how long a later silence counts as normal", () => {
+Deno.test("membership: after a member returns from an outage, it is suspected as quickly as before if silent", () => {
   for (const [absence, life] of [[40, 1], [15, 2]] as const) {
     const one = membership(0, 2);
     run(one, range(1, 50), 1);
@@ -190,7 +190,7 @@ Deno.test("membership: a message contains the newest rumours, and none about mem
   assertEquals(members(one.greet(id(1))), [0, ...range(1, 63).reverse()]);
 });
 
-Deno.test("membership: in a small cluster, each message has a rumour about every member, even about long silent ones", () => {
+Deno.test("membership: in a small cluster, each message reports on every member, even on members that have long been silent", () => {
   const one = membership(0, 4);
   one.onGossip(id(1), heard(1, 3, 1), 1);
   for (const heartbeat of range(2, 700)) one.onGossip(id(3), heard(3, 3, heartbeat), 1);
@@ -231,7 +231,7 @@ Deno.test("membership: with 200 members, a suspicion is sent 24 times, and after
   assert(!tells(one.greet(id(151)), 151), "member 151 is not suspected");
 });
 
-Deno.test("membership: the answer to a gossip message first corrects outdated rumours in that message; it repeats no correct ones", () => {
+Deno.test("membership: a gossip reply first corrects the sender's outdated rumours, and omits what the sender already knows", () => {
   const one = membership(0, 200);
   one.onGossip(id(1), heard(1, 60, 5), 1);
   const answerTo = (question: Gossip) => one.onGossip(id(2), { ...question, isAnswer: false }, 2).answer!;
@@ -246,7 +246,7 @@ Deno.test("membership: an answer never has more than 64 rumours, even if it coul
   assertEquals(members(answer!), range(0, MOST_RUMOURS - 1));
 });
 
-Deno.test("membership: after a refuted suspicion, a new one must last the full time before the member counts as down", () => {
+Deno.test("membership: if a member refutes a suspicion and is suspected again, the timeout for declaring it down starts again", () => {
   const one = membership(0, 3);
   const suspected = (incarnation: number) =>
     rumour(1, { incarnation, heartbeat: incarnation, liveness: "suspect" });

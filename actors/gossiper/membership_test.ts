@@ -103,7 +103,7 @@ Deno.test("membership: with 1 % loss no running node is suspected, and a stopped
   }
 });
 
-Deno.test("membership: a message has at most 64 rumours, and in a small cluster one about every member", () => {
+Deno.test("membership: a gossip message reports on at most 64 members, and on all members of a small cluster", () => {
   const cluster = new Cluster(150);
   cluster.run(20);
   assertEquals(cluster.mostRumours, MOST_RUMOURS);

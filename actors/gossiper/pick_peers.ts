@@ -34,7 +34,7 @@ export function pickPeers(all: Iterable<Peer>, fanout: number, nowMs: number, ra
   const picked: Peer[] = [];
   if (up.length > 0) picked.push(take(up, mostSilent(up, nowMs, random)));
   while (picked.length < fanout && up.length > 0) picked.push(take(up, random.integer(up.length)));
-  // Try a down member with a probability equal to the share of down members. So if all are down, always try one.
+  // Sometimes gossip to a member that is down, to notice its return. The probability is the share of down members.
   if (down.length > 0 && random.next() < down.length / (down.length + up.length + picked.length)) {
     picked.push(take(down, random.integer(down.length)));
   }

@@ -26,7 +26,7 @@ function rounds(all: readonly Peer[], count: number, fanout: number, seed = 1): 
   });
 }
 
-Deno.test("peers: gossip goes first to the member that was silent longest, and after three messages to the next one", () => {
+Deno.test("peers: gossip goes to the member that was silent longest, and moves to the next member after three unanswered messages", () => {
   assertEquals(rounds(peers(3_000, 1_000, 2_000, 4_000), 6, 1).flat(), ["1", "1", "1", "2", "2", "2"]);
 });
 

@@ -11,7 +11,7 @@ export const GOSSIPER_MESSAGES = {
       message: bytes(GOSSIP_BYTES),
       /** The time on the sender's clock. */
       wallMs: integer(0),
-      /** The latest rounds of tombstone collection that the sender knows. */
+      /** The sender's progress in the garbage collection of tombstones, which runs in numbered rounds. */
       collection: record({ announced: integer(0), closed: integer(0), sealed: integer(0), isSure: flag }),
       addresses: optional(list(announcement, MOST_ANNOUNCED)),
     }),
@@ -22,7 +22,7 @@ export type GossiperProtocol = ProtocolOf<typeof GOSSIPER_MESSAGES> & {
   /** Send gossip to some members. Sent by the gossiper's own timer. */
   round: [Record<never, never>, void];
   ring: [{ ring: Ring }, void];
-  /** Raise this node's start number to `life`, so that its gossip overrides older rumours. Sent only by this node. */
+  /** Raise this node's counter of process starts to `life`, so that its gossip wins. Sent only by this node. */
   outlive: [{ life: number }, void];
   describe: [Record<never, never>, readonly MemberView[]];
 };

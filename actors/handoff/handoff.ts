@@ -48,8 +48,8 @@ function recipientsOf(ring: Ring, partition: number, target: NodeId): NodeId[] {
 }
 
 /**
- * Returns the nodes that may keep a hint for the member `away`, in the order in which they are tried. Usually this is
- * only `node`, which has the hint now. If it is leaving the cluster, these are the usual stand-ins and then the owners.
+ * Returns the nodes that may keep a hint for the member `away`, in order of preference. Usually this is only `node`,
+ * which has the hint now. If `node` is leaving the cluster, they are the partition's stand-ins and then its owners.
  */
 function standInsFor(ring: Ring, partition: number, node: NodeId, away: NodeId): NodeId[] {
   if (ring.change?.leaving !== node) return [node];
@@ -58,7 +58,7 @@ function standInsFor(ring: Ring, partition: number, node: NodeId, away: NodeId):
   return [...new Set([...standInsOf(ring, partition), ...replicas])].filter((id) => id !== away);
 }
 
-/** How many bytes of the budget for background work it takes to deliver these hints. */
+/** The size of these hints in bytes. Their delivery is charged to the budget for background work. */
 function costOf(hints: readonly Hint[]): number {
   return hints.reduce((sum, { key, object }) => sum + key.length + object.length, 0);
 }

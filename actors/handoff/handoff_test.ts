@@ -198,7 +198,7 @@ Deno.test("handoff: if a partition has new owners, a hint is kept until all of t
   assertEquals(await deliver({ target: FORMER, keys, fateOf: () => "arrived" }), { left: [], sent });
 });
 
-Deno.test("handoff: if a new owner is away, another node gets the hint for it before the original hint is deleted", async () => {
+Deno.test("handoff: if a partition's new owner is down, a hint is copied to a substitute node before it is deleted here", async () => {
   const keys = ["k"];
   const away = [IDS[1]!];
   const sent = ["k to 0", "k to 3 for 1"];
@@ -298,7 +298,7 @@ Deno.test("handoff: it sends no hints before the budget for background work allo
   await stop();
 });
 
-Deno.test("handoff: a hint that is older than a collected tombstone is deleted, and a warning is logged", async () => {
+Deno.test("handoff: a hint that could revive a deleted value is discarded, and a warning is logged", async () => {
   const loggedOf = async (...fates: HintFate[]) => {
     const keys = fates.map((_, index) => `${index}`);
     const fateOf = (key: string) => fates[Number(key)]!;

@@ -52,7 +52,10 @@ export const HINT_STORE_CORE = {
   isStale,
 };
 
-/** Whether the store needs a new id in version vectors after losing a hint: only if the old id named any version. */
+/**
+ * Whether the store must change its id in version vectors after it drops a hint: only if it has created versions
+ * (`issued`) with the current id.
+ */
 function mustRenew(issued: number): boolean {
   return issued > 0;
 }
@@ -180,7 +183,7 @@ class HintStore {
     try {
       await this.#hints.mend();
       this.#mending = "counting";
-      // Count the hints in a message handler, because no other message can store or delete a hint meanwhile.
+      // Count the hints in a message of its own. The actor handles one message at a time, so no hint changes meanwhile.
       this.context.after(0, "count", {});
     } catch (error) {
       this.#mending = "no";
@@ -191,7 +194,10 @@ class HintStore {
     }
   }
 
-  /** Called when a hint was deleted or lost. Takes a new actor id for later versions: see the top of this file. */
+  /**
+   * Called when a hint was deleted or lost. Switches to a new id in version vectors. With the old id, replicas would
+   * conclude that the next version overwrites the version in that hint.
+   */
   #onForgotten(hint: Kept | null = null): void {
     const { dots } = this.#objects;
     if (hint !== null && counterOf(hint.object.clock, dots.actorId) === 0) return;
@@ -215,7 +221,10 @@ class HintStore {
     return this.#ring.change?.leaving === this.options.node;
   }
 
-  /** Whether the store neither accepts nor returns hints, because they may be older than collected tombstones. */
+  /**
+   * Whether the store must refuse reads and writes for now, because this node may run on an old copy of its data
+   * directory. Old hints could bring back deleted values.
+   */
   get #isBarred(): boolean {
     return !this.options.collection.mayTake || !this.options.isConfirmed();
   }
@@ -232,7 +241,7 @@ class HintStore {
       this.#objects.answerWrite(body, { ok: false, code, definite });
     const found = await this.#find(target, key);
     if (found === UNREADABLE) return refuse("unreadable");
-    // Do not merge with a stored hint that is too old to be delivered: the new write would be discarded along with it.
+    // If the stored hint is too old to be delivered, do not merge into it: the new write would be discarded with it.
     const kept = found?.isOutdated ? null : found;
     const merged = kept === null || equalBytes(kept.bytes, object)
       ? object
@@ -318,7 +327,7 @@ class HintStore {
 
   async #onCreateVersion(body: HintedVersionRequest): Promise<void> {
     const { target } = body;
-    // The new version is marked with a round of tombstone collection (`stamp`): the earliest of all merged hints.
+    // `stamp` is the round of tombstone collection that the new version gets: the lowest round of the merged hints.
     let stamp = this.options.collection.announced;
     const found = await this.#find(target, body.key);
     const before = found === UNREADABLE ? null : found;

@@ -138,7 +138,7 @@ Deno.test("hint store: a hint that changes during its delivery is kept until the
   await stop();
 });
 
-Deno.test("hint store: after it has deleted versions that it created, it uses a new actor id in version vectors (kv679)", async () => {
+Deno.test("hint store: after it deletes a hint whose version it created, it takes a new version vector id (Riak bug kv679)", async () => {
   const { createVersion, page, discard, describe, stop } = await begin();
   createVersion("01".repeat(16));
   const { actorId } = await describe();
@@ -147,7 +147,7 @@ Deno.test("hint store: after it has deleted versions that it created, it uses a 
   await stop();
 });
 
-Deno.test("hint store: a hint that was merged from several writes counts as old as the oldest of them", async () => {
+Deno.test("hint store: a hint that merges several writes keeps the age of the oldest write", async () => {
   const { keep, page, stop } = await begin();
   keep(objectOf(1, 1), 5);
   keep(objectOf(2, 1), 9);
@@ -210,7 +210,7 @@ Deno.test("hint store: a node returns no hints until another member has confirme
   await stop();
 });
 
-Deno.test("hint store: a hint that is older than a collected tombstone is not returned, and a new one replaces it", async () => {
+Deno.test("hint store: a hint that predates the last garbage collection of tombstones is hidden from reads, and a new hint replaces it", async () => {
   let oldest = 0;
   const { keep, createVersion, read, texts, describe, stop } = await begin(
     deciding({ isStale: (stamp) => stamp < oldest }),
@@ -236,7 +236,7 @@ Deno.test("hint store: a hint that arrives twice is stored once, and acknowledge
   await stop();
 });
 
-Deno.test("hint store: it lets a tombstone collection continue only if it keeps no older hint", async () => {
+Deno.test("hint store: it blocks the garbage collection of tombstones while it keeps older hints", async () => {
   const { ref, keep, page, discard, describe, stop } = await begin();
   keep(objectOf(1, 1));
   assertEquals(await ref.ask("targets", {}, ASK), [AWAY]);
@@ -310,7 +310,7 @@ Deno.test("hint store: if it may have forgotten versions that it created, it use
   await stop();
 });
 
-Deno.test("hint store: if the stored hint is too old to be merged, a new version of the key is created without the hint's history", async () => {
+Deno.test("hint store: a new write is not merged with a stored hint that predates the last garbage collection of tombstones", async () => {
   let oldest = 0;
   const { createVersion, page, describe, stop } = await begin(
     deciding({ isStale: (stamp) => stamp < oldest }),
@@ -325,7 +325,7 @@ Deno.test("hint store: if the stored hint is too old to be merged, a new version
   await stop();
 });
 
-Deno.test("hint store: it takes a new actor id for version vectors only after it has deleted a version that it created itself", async () => {
+Deno.test("hint store: it keeps its version vector id as long as it deletes only hints whose versions other nodes created", async () => {
   const { keep, createVersion, page, discard, describe, stop } = await begin();
   const { actorId } = await describe();
   keep(objectOf(1, 1));
@@ -338,7 +338,7 @@ Deno.test("hint store: it takes a new actor id for version vectors only after it
   await stop();
 });
 
-Deno.test("hint store: reads of outdated hints with other nodes' versions do not change its actor id in version vectors", async () => {
+Deno.test("hint store: it keeps its version vector id when a read finds an outdated hint that another node created", async () => {
   let oldest = 0;
   const known = { ...NO_EPOCHS, announced: 1 };
   const { keep, createVersion, read, describe, stop } = await begin({
@@ -357,7 +357,7 @@ Deno.test("hint store: reads of outdated hints with other nodes' versions do not
   await stop();
 });
 
-Deno.test("hint store: a new version that is merged into an older hint counts as old as that hint", async () => {
+Deno.test("hint store: when a new write is merged into an older hint, the hint keeps its age", async () => {
   const known = { ...NO_EPOCHS, announced: 9 };
   const { heard, keep, createVersion, page, stop } = await begin({ collection: collection({ known }) });
   keep(objectOf(1, 1), 5);
@@ -370,7 +370,7 @@ Deno.test("hint store: a new version that is merged into an older hint counts as
   await stop();
 });
 
-Deno.test("hint store: it creates no versions while its node leaves, or does not know which tombstones were collected", async () => {
+Deno.test("hint store: it creates no versions while its node is leaving, or has not yet learned which tombstones were garbage-collected", async () => {
   const isLeaving = { ...RING, change: { leaving: NODE } } as never;
   const isNew = collection({ trust: "new", members: () => [NODE, AWAY] });
   const refusals: [code: string, more: Partial<HintStoreOptions>][] = [

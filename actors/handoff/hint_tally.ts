@@ -30,7 +30,7 @@ interface Entry {
 export class HintTally {
   bytes = 0;
   count = 0;
-  /** The number of hints and bytes for each target. After damage on the disk, a target may have several entries. */
+  /** The count and size of the hints for each target node. Disk damage can leave several entries for one node. */
   readonly #entries: Entry[] = [];
 
   slotOf(target: NodeId): number | undefined {

@@ -20,7 +20,7 @@ Deno.test("FAULTS 58: a hint is refused if it exceeds the limit for its target o
   assert(hasRoom({ targetBytes: hintTargetBytes + 9, totalBytes: hintBytes + 9, addedBytes: -1 }));
 });
 
-Deno.test("hint counts: the hints for each member get a partition of their own, which is free again when they are deleted", () => {
+Deno.test("hint counts: each target node gets its own partition of the hint store, which is freed when its last hint is deleted", () => {
   const tally = new HintTally();
   const add = (target: string, count: number, bytes: number) =>
     tally.add(target, tally.claim(target), count, bytes);

@@ -8,7 +8,7 @@ import { decodeHint, type HintRecord } from "./hint_record.ts";
 import { HintTally } from "./hint_tally.ts";
 import type { Hint, HintPage } from "./protocol.ts";
 
-/** How many hints are read at once to be delivered. When hints are only counted, the limit is `COUNT_PAGE`. */
+/** The most hints, and the most bytes, that are read in one batch for delivery. */
 const PAGE = { limit: 64, limitBytes: 512 * 1024 };
 const COUNT_PAGE = { limit: 1_000, limitBytes: 1024 * 1024 };
 

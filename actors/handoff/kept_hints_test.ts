@@ -51,7 +51,7 @@ Deno.test("kept hints: all hints for a member are counted, and can be read page 
   assertEquals(found.map(({ key }) => key), Array.from({ length: MANY }, (_, n) => keyOf(n)));
 });
 
-Deno.test("kept hints: a single hint that is older than a tombstone collection is found, wherever it is stored", async () => {
+Deno.test("kept hints: a search for outdated hints finds a single outdated hint, even among many newer hints", async () => {
   for (const count of [1, 2, MANY]) {
     assertEquals(await (await keep(count, 5)).hints.hasAny(isOlderThan(5)), false);
     assertEquals(await (await keep(count, 4)).hints.hasAny(isOlderThan(5)), true);
@@ -203,7 +203,7 @@ Deno.test("kept hints: after damaged files were rewritten, all hints are counted
   assertEquals(hints.tally?.count, 3, "the rewrite has brought back an older hint");
 });
 
-Deno.test("kept hints: damage that cannot be removed is logged only once, until the files have been rewritten", async () => {
+Deno.test("kept hints: a damaged hint that cannot be deleted is logged once, and not again until the store's files are rewritten", async () => {
   const { engine } = await keep(1);
   await engine.write([{ partition: 0, key: keyOf(0), record: Uint8Array.of(0) }]);
   await engine.write([{ partition: 0, key: keyOf(1), record: hintFor(TARGET) }]);

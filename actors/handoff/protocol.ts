@@ -31,7 +31,7 @@ export interface HintPage {
 }
 
 const hintsLeft = record({
-  /** The epoch of the member's ring. It shows whether the member knows already that it must leave. */
+  /** The epoch of the replying member's ring. The caller uses it to check that the member knows that it is leaving. */
   epoch: integer(1),
   /** The number of hints, including deleted ones that a crash could bring back. Null if they could not be counted. */
   count: nullable(integer(0)),
@@ -56,7 +56,10 @@ export type HintStoreProtocol = ProtocolOf<typeof HINT_STORE_MESSAGES> & {
   page: [{ target: NodeId; after: Uint8Array | null }, HintPage];
   /** Delete hints, unless they have changed since they were read. Sent only by this node. */
   discard: [{ target: NodeId; hints: readonly Hint[]; isOutdated: boolean }, void];
-  /** Refuse hints older than this round of tombstone collection, if none is stored. Sent only by this node. */
+  /**
+   * From now on, refuse hints from before the round `epoch` of tombstone collection. `isClosed` is false if the store
+   * still has such old hints. Sent only by this node.
+   */
   close: [{ epoch: number }, { isClosed: boolean }];
   describe: [Record<never, never>, HintStoreStatus];
 };

@@ -20,12 +20,12 @@ export function expiryOf(value: Expiry | null): Expiry {
 
 const value = bytes(LIMITS.valueBytes);
 const expiresMs = optional(integer(0));
-/** Conditions for setting an expiry time: the old one is absent (`none`) or set, or the new is `later` or `sooner`. */
+/** As in Redis's EXPIRE: the key has no expiry time, has one, or the new time is later or sooner than the old one. */
 const expiryCondition = oneOf("none", "some", "later", "sooner");
 export type ExpiryCondition = Shaped<typeof expiryCondition>;
 
 export const changeShape = tagged("kind", {
-  /** Replace the value if `when` holds. `greater` and `less` compare the new number with the old one, if any. */
+  /** Set the value if the condition `when` holds. `greater` and `less` compare it numerically with the old value. */
   set: {
     value,
     when: oneOf("always", "absent", "present", "greater", "less"),
@@ -35,7 +35,7 @@ export const changeShape = tagged("kind", {
   },
   delete: {},
   append: { value },
-  /** Replace the bytes from `offset` on. A shorter value is first filled up with zeros. */
+  /** Overwrite the value's bytes from `offset` on. If the value is shorter than `offset`, it is padded with zeros. */
   overwrite: { offset: integer(0), value },
   /** Add a decimal number, such as `-1.5`; with `isWhole`, a whole number of 64 bits. A missing value is 0. */
   increment: { amount: text(1024), isWhole: flag },
@@ -47,7 +47,7 @@ export type Change = Shaped<typeof changeShape>;
 export interface Effect {
   /** The new value (null deletes the key) and the options of the write. Absent if nothing is written. */
   readonly write?: (PutTerms & { readonly value: Uint8Array | null }) | undefined;
-  /** The client gets the old value for `set`, `delete` and `expire`, the new one for `increment`, else null. */
+  /** The client's reply: the old value for `set`, `delete` and `expire`, the sum for `increment`, otherwise null. */
   readonly answer: Uint8Array | null;
   /** The size of the value after the change; 0 if the key does not exist. */
   readonly sizeBytes: number;

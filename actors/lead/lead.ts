@@ -33,7 +33,7 @@ export interface LeadOptions {
   readonly ring: () => Ring;
 }
 
-/** How long to wait for the node that makes a change. Then the change fails, without a retry: it may have been made. */
+/** The timeout for a change that is forwarded to another node. It is not retried, because it may have been applied. */
 const PATIENCE_MS = 3_000;
 const SWEEP_MS = 250;
 
@@ -66,7 +66,7 @@ class Lead {
     this.coordinator = new CoordinatorClient(context);
   }
 
-  /** Find the lead of a key, which is the first owner that can be reached, and let it make the change. */
+  /** Forwards a read-modify-write change to the first reachable owner of the key, which may be this node. */
   async route({ patient = false, ...change }: LeadProtocol["change"][0]): Promise<ChangeOutcome> {
     const gossiper = this.context.ref<GossiperProtocol>("gossiper");
     const members = await gossiper.ask("describe", {}, { timeoutMs: PATIENCE_MS }).catch((): null => null);
@@ -98,14 +98,14 @@ class Lead {
     return new Promise((answer) => this.#changes.run(change.key, send, false, answer));
   }
 
-  /** Reads the key, and writes the changed value. Fails after the deadline, as the read may be outdated by then. */
+  /** Reads the key and writes the changed value. Fails if the deadline has passed, because the read may be stale. */
   async #make(
     { key, change, requestId }: IdentifiedChange,
     deadline: number,
     patient: boolean,
   ): Promise<ChangeOutcome> {
-    // A message may arrive twice. The first attempt may have answered that it certainly changed nothing, so there must
-    // be no second attempt (simulator seed 9107195).
+    // Reject a duplicate of the message. The first attempt may have told the client that nothing was changed, so a
+    // second attempt must not apply the change (found with simulator seed 9107195).
     if (this.#begun.get(requestId)) return failure("timeout", "this change was tried before", false);
     this.#begun.set(requestId, true);
     const remainingMs = () => deadline - this.#now();

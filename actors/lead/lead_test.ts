@@ -6,7 +6,7 @@ import { oneForOne, stage } from "../runtime/testing/stage.ts";
 import { lead } from "./lead.ts";
 import type { LeadProtocol } from "./protocol.ts";
 
-Deno.test("an increment that has certainly failed is not made when its message arrives again (seed 9107195)", async () => {
+Deno.test("an increment that was reported as definitely failed is not applied when a duplicate of its request arrives (seed 9107195)", async () => {
   let reads = 0;
   const coordinator: ActorSpec<{ get: [GetRequest, void] }> = {
     name: "coordinator",

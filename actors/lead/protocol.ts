@@ -31,10 +31,10 @@ export type KeyChange = Omit<IdentifiedChange, "requestId">;
 const changeOutcome = outcome(
   record({
     isWritten: flag,
-    /** See `Effect` in `change.ts`, also for `sizeBytes`. */
+    /** The value to return to the client: the old value or the result of an increment. See `Effect` in `change.ts`. */
     answer: nullable(bytes(LIMITS.valueBytes)),
     sizeBytes: integer(0),
-    /** The versions that the client has now seen. */
+    /** The causal context for the client's next write of the key. */
     context: bytes(LIMITS.frameBytes),
   }),
   record({ code: oneOf(...FAILURE_CODES), message: text(1024), definite: flag }),

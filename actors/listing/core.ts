@@ -19,7 +19,7 @@ export interface OwnerPage extends Pick<KeyPage, "keys" | "next"> {
 
 export interface Candidate {
   readonly key: Uint8Array;
-  /** One owner for each different copy of the key's object. All other owners have the same copy as one of these. */
+  /** The owners from which to fetch the key's object: if several owners report the same hash, only one is listed. */
   readonly owners: readonly NodeId[];
 }
 
@@ -48,12 +48,12 @@ export interface OwnerObjects extends Pick<Objects, "entries" | "done"> {
 
 const MOST_AT_ONCE = 16;
 
-/** Whether an owner's answer counts towards R. `copy` is an error if the owner's copy may lack writes. */
+/** Whether an owner's page of keys counts towards R. `copy` is an error if the owner's partition may lack writes. */
 function counts({ ok, isDamaged }: KeyPage, copy: ReadAnswer): boolean {
   return ok && !isDamaged && copy.ok;
 }
 
-/** Merges the pages of several owners, up to the smallest key at which a page ends: that owner may have more keys. */
+/** Merges the owners' pages of keys. The result stops where the first page ends, because later keys may be missing. */
 function merged(pages: readonly OwnerPage[]): Part<Candidate> {
   const next = earliest(pages.map((page) => page.next));
   const all = pages
@@ -79,7 +79,7 @@ export function first<K extends { readonly key: Uint8Array }>(
   return keys.length <= most ? { keys, next } : { keys: keys.slice(0, most), next: keys[most - 1]!.key };
 }
 
-/** Selects the keys that have values. The result ends earlier than `part` if an owner has not sent all objects. */
+/** Drops deleted and expired keys from `part`. If an owner sent only some of the objects, the result is cut there. */
 function existing(
   part: Part<Candidate>,
   answers: readonly OwnerObjects[],
@@ -111,7 +111,7 @@ function existing(
  */
 export function named(parts: readonly Part<Pick<Found, "key">>[]): Part<Named> {
   const [next = null] = parts.flatMap((part) => part.next ?? []).sort((a, b) =>
-    // Sort an item, such as a hash field, before its key: a next page that began after the key would skip its items.
+    // Items, such as hash fields, sort before their parent key here. Resuming after the parent would skip its items.
     compareBytes(nameOf(a), nameOf(b)) || Number(isItemKey(b)) - Number(isItemKey(a))
   );
   const end = next && nameOf(next);
@@ -131,17 +131,17 @@ export function named(parts: readonly Part<Pick<Found, "key">>[]): Part<Named> {
     else if (last.itemType === undefined) keys[keys.length - 1] = { ...last, itemType };
   }
   const last = keys.at(-1);
-  // If an item of the last key was found, the list contains this key. Then the next page skips the key's other items.
+  // If the page ends among the items (such as hash fields) of a key that is already listed, resume after that key.
   const isDone = end !== null && last?.itemType !== undefined && equalBytes(last.key, end);
   return { keys, next: isDone ? end : next };
 }
 
-/** For an item, such as a hash field: the stored key of the hash. Any other stored key is returned unchanged. */
+/** Maps an item, such as a hash field, to the stored key of its parent. Other stored keys are returned unchanged. */
 function nameOf(stored: Uint8Array): Uint8Array {
   return storedKeyOf(clientKeyOf(stored));
 }
 
-/** Joins the keys of successive partitions. Stops at the first partition from which some keys are still missing. */
+/** Concatenates the keys of successive partitions. Stops at the first partition that has more keys to read. */
 export function joined<K extends { readonly key: Uint8Array }>(
   from: number,
   parts: readonly Part<K>[],
@@ -159,7 +159,10 @@ export function joined<K extends { readonly key: Uint8Array }>(
   return { keys, next: { partition, after: null } };
 }
 
-/** How many partitions to read next, in parallel: about enough to find the `missing` keys, at most twice `looked`. */
+/**
+ * How many partitions to read next in parallel. So far, `looked` partitions had `found` keys; the result is the
+ * estimated number of partitions for `missing` more keys, but at most twice `looked`.
+ */
 export function lookahead(looked: number, found: number, missing: number): number {
   const expected = found === 0 ? Infinity : Math.ceil(missing * looked / found);
   return Math.max(1, Math.min(expected, 2 * looked, MOST_AT_ONCE));

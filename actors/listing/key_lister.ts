@@ -142,7 +142,7 @@ class KeyLister {
     const partition = partitionOf(storedKeyOf(key), this.options.ring().partitions);
     const deadline = this.#now() + timeoutMs;
     const range = allItems(key);
-    // The first items may have been deleted. So if a step finds no item that exists, the next step reads more items.
+    // Look for the first item that is not deleted. Start with a batch of one item, and make each further batch larger.
     for (let { after } = range, most = 1;; most = Math.min(8 * most, MOST_LISTED)) {
       const part = await this.#read({ partition, range: { ...range, after }, most, deadline });
       if ("ok" in part) return part;
@@ -270,7 +270,7 @@ class KeyLister {
   /** Asks an owner for keys. Returns null without an answer, or if the owner's copy of the partition is not intact. */
   async #keysOf(owner: NodeId, stretch: Stretch & { readonly most: number }): Promise<OwnerPage | null> {
     const { partition } = stretch;
-    // `inspect` tells whether the owner's copy is complete. Ask it last, to notice data lost before the keys were read.
+    // `inspect` reports whether the owner has lost data. Send it last, so that it covers the time of the key scan.
     const answers = await this.#ask(owner, (store, terms) =>
       Promise.all([
         store.ask("treeKeys", stretch, terms),

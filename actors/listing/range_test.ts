@@ -25,7 +25,7 @@ Deno.test("rangeOf: the range contains exactly the keys that begin with the pref
   );
 });
 
-Deno.test("rangesAfter: the ranges contain all keys with the prefix that follow the given key, and the items of their collections", () => {
+Deno.test("rangesAfter: the ranges cover exactly the keys with a prefix that come after a cursor, including items of Redis collections", () => {
   const place = fc.option(fc.record({ key: bytesOf(1, 3), item: fc.option(bytesOf(0, 2)) }));
   fc.assert(
     fc.property(bytesOf(0, 2), place, bytesOf(1, 3), bytesOf(0, 2), (prefix, place, key, item) => {
@@ -45,7 +45,7 @@ Deno.test("rangesAfter: the ranges contain all keys with the prefix that follow 
   );
 });
 
-Deno.test("itemRange: the range has the items of a collection from one name to another, and no others", () => {
+Deno.test("itemRange: the range covers exactly the items of a Redis collection between two item names", () => {
   const name = fc.option(bytesOf(0, 2));
   fc.assert(
     fc.property(bytesOf(1, 2), name, name, bytesOf(1, 2), bytesOf(0, 3), (key, from, to, other, item) => {

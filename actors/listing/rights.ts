@@ -37,7 +37,7 @@ export function readable(user: User | null, answer: Listed | Failure): Listed | 
   };
 }
 
-/** Returns the place in the listing where the next keys begin that the user may read. */
+/** Returns the position in the listing at which the user's next permitted key prefix begins. */
 function nextPrefix(own: readonly Uint8Array[], { partition, after }: Place): Place {
   const last = storedKeyOf(clientKeyOf(after!));
   const [first] = own.flatMap((prefix) => rangeOf(storedKeyOf(prefix)).after ?? [])

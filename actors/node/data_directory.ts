@@ -45,7 +45,7 @@ export async function markAsBackup(path: string, environment: JournalEnvironment
 export async function beginCluster(path: string, environment: JournalEnvironment): Promise<Ring> {
   await using journal = await openJournal({ path }, environment);
   const old = loadVote(journal).ring;
-  // All members that were restored with this ring must get the same id, so compute it from the old ring.
+  // Derive the new cluster id from the old ring, so that all members restored from that ring get the same id.
   const hash = createHash("sha256").update(`${old.clusterId} ${old.epoch}`).digest("hex");
   const ring = { ...old, clusterId: hash.slice(0, 32) };
   await saveVote(journal, encodeAcceptor(acceptorOf(ring)));
@@ -72,7 +72,7 @@ export async function saveVote(journal: NodeJournal, vote: Uint8Array): Promise<
   if (clusterId !== before.clusterId || epoch !== before.epoch) await journal.forgetReplaced();
 }
 
-/** Loads and saves the address of the member that was asked to admit this node, until the outcome is known. */
+/** Persists the address of the member that this node has asked to join the cluster, while the join is pending. */
 export function askedOf(journal: NodeJournal): OperatorOptions["asked"] {
   return {
     load: () => {

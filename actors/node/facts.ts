@@ -25,11 +25,14 @@ export interface Facts extends Introduction {
   readonly epoch: number;
 }
 
-/** What a node knows about itself and about others. It is read again for every handshake, because a join changes it. */
+/** The facts that a node needs for a handshake. They are read anew each time, because a join changes them. */
 export interface NodeFacts extends Facts {
   /** The newest protocol version that this node speaks. */
   readonly version: Version;
-  /** Returns an earlier start of the other node that only this node remembers; null if there is none. */
+  /**
+   * Detects a peer that runs on an old copy of its disk. Returns a process start of the peer that this node remembers,
+   * but the peer's handshake does not list; null if there is none.
+   */
   startForgottenBy(theirs: Introduction): ProcessStart | null;
   /** Whether this id belongs to a former member. Such a node can never be a member again. */
   isRemoved(id: NodeId): boolean;

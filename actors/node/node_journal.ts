@@ -43,7 +43,7 @@ const OWN = new Set([IDENTITY, LIFE, BOOTS, BIRTH]);
 const BOOT_BYTES = 8;
 /** How many boot ids the journal keeps, the newest ones. Each start of the node draws a new boot id. */
 const MOST_BOOTS = 200;
-/** The journal is rewritten when it has at least this size, and four times the size of its current values. */
+/** The journal is compacted when it reaches both this size and four times the size of its live values. */
 const REWRITE_BYTES = 1024 * 1024;
 /** A rewritten journal contains every value this many times, so that damage in one place cannot destroy it. */
 const COPIES = 2;
@@ -154,8 +154,9 @@ export class NodeJournal implements AsyncDisposable {
   }
 
   /**
-   * Called when another member knows a start of this node that is missing here, because this journal is an older copy.
-   * Stores the values in `doubts`, and raises the start number above that of the missing start.
+   * Called when this journal turns out to be an older copy: another member remembers a process start of this node that
+   * the journal lacks. Saves the `doubts` values, which mark the node's state as unreliable, and raises the start
+   * number above the remembered one.
    */
   async outlive({ life, bootId }: ProcessStart): Promise<void> {
     // Include values that are not durable yet, so that this call does not undo an earlier one.
@@ -249,7 +250,7 @@ export class NodeJournal implements AsyncDisposable {
       await this.journal.sync();
       await this.journal.removeBefore(segment);
     } catch {
-      // No value is lost, because the old segments are still there. The journal's `refusing` reports the error.
+      // A failed rewrite loses nothing, because the old segments remain. `journal.refusing` reports the error.
     }
   }
 

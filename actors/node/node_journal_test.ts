@@ -109,7 +109,7 @@ Deno.test("FAULTS 41: a journal that has lost the node's id or a vital entry doe
   }
 });
 
-Deno.test("node journal: if it has lost the record of an earlier start, outlive() raises the restart counter and saves that start's id", async () => {
+Deno.test("node journal: given a process start that the journal has forgotten, outlive() saves its id and raises the restart counter above it", async () => {
   const world = simulatedWorld(1);
   const node = await openWith(world, { doubts: [["in-doubt", BYTES]] });
   const { bootId } = node;
@@ -124,7 +124,7 @@ Deno.test("node journal: if it has lost the record of an earlier start, outlive(
   assert(next.bootId !== bootId);
 });
 
-Deno.test("node journal: two simultaneous calls of outlive() both take effect, also after a restart", async () => {
+Deno.test("node journal: concurrent updates of the restart counter all take effect, and survive a crash", async () => {
   const world = simulatedWorld(1);
   const node = await open(world);
   const [a, b] = ["e".repeat(16), "f".repeat(16)];

@@ -24,7 +24,7 @@ const NAME = "reserve";
 
 export class Reserve {
   readonly #path: string;
-  /** How many bytes are reserved now. Null until this process has looked for the reserve file of an earlier one. */
+  /** The size of the file that reserves disk space. Null until the disk was checked for a file from a previous run. */
   #keptBytes: number | null = null;
   /** How many bytes of a new reserve file were written so far; 0 if no such file is being made. */
   #madeBytes = 0;
@@ -48,7 +48,7 @@ export class Reserve {
     if (this.keptBytes < this.fullBytes) this.#timer ??= this.#after(0);
   }
 
-  /** Reserve the space again that the node has used, as far as the disk has free space now. */
+  /** Grows the file that reserves disk space back to its full size, as far as free space allows. */
   refill(): void {
     const before = this.keptBytes;
     if (before === 0 || before >= this.fullBytes) return;
@@ -62,7 +62,10 @@ export class Reserve {
     this.#discardMade();
   }
 
-  /** Called when a write found no space. Returns whether to try it again. `isEntitled`: it may use reserved space. */
+  /**
+   * Frees reserved space when a write finds the disk full, and returns whether to retry the write. `isEntitled` says
+   * whether this write may use the reserved space.
+   */
   onFull(sizeBytes: number, isEntitled: boolean): boolean {
     if (this.#discardMade()) return true;
     const before = this.keptBytes;
@@ -76,7 +79,7 @@ export class Reserve {
     return this.keptBytes < before;
   }
 
-  /** Returns the size of the reserve file of an earlier process; 0 if there is none. Removes an incomplete new one. */
+  /** Returns the size of the reserve file that a previous run left; 0 if there is none. Deletes a half-written file. */
   #found(): number {
     const { disk } = this.environment;
     try {

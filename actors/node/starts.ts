@@ -40,18 +40,21 @@ const LIFE_BYTES = 4 + BOOT_BYTES;
 const MOST_STARTS = 64;
 
 export class Starts {
-  /** Maps each node to the process start that it last reported, and to later ones that other members have reported. */
+  /** Maps each node to its known process starts: the one from its last handshake, and later ones learned by gossip. */
   readonly #known = new Map<NodeId, readonly ProcessStart[]>();
 
   constructor(readonly journal: Pick<NodeJournal, "get" | "set">) {}
 
-  /** Returns the latest start of a connecting node that it has forgotten, as after a restore of its disk; or null. */
+  /**
+   * Detects a connecting node that runs on an old copy of its disk. Returns the latest process start of the node that
+   * is remembered here, but is not listed in its handshake; null if there is none.
+   */
   forgottenBy({ nodeId, bootId, pastBootIds }: Introduction): ProcessStart | null {
     const isForgotten = (one: ProcessStart) => one.bootId !== bootId && !pastBootIds.includes(one.bootId);
     return this.#of(nodeId).findLast(isForgotten) ?? null;
   }
 
-  /** Save the present start of a node that has connected. If the disk fails, the start is remembered only in memory. */
+  /** Saves the boot id and start number of a node that has connected. If the disk fails, they stay only in memory. */
   async onIntroduced({ nodeId, life, bootId }: Introduction): Promise<void> {
     const known = this.#of(nodeId);
     if (known.length !== 1 || known[0]!.bootId !== bootId) await this.#remember(nodeId, [{ life, bootId }]);

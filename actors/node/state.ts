@@ -25,7 +25,7 @@ import type { Settings } from "./options.ts";
  * be wrong: after a power failure, the member may still see the connection of this node's previous process.
  */
 const DUPLICATE_MS = 3 * LIMITS.pingMs;
-/** The state in `status` while this node's data directory may be an older copy; see `actors/node/trust.ts`. */
+/** The status text that the node shows while its data directory may be an older copy; see `actors/node/trust.ts`. */
 const MOVED = "moved: reads do not count this node until it has connected to every member";
 
 /** The identity and the state of a node: what it read from its journal at the start, and what has changed since. */
@@ -42,7 +42,7 @@ export class NodeState {
   refusing: () => string | null = () => null;
   /** Whether this node reaches too few members to serve reads or writes. */
   isCutOff = false;
-  /** Returns a text if this node refuses writes, because it seems to belong to another cluster; otherwise null. */
+  /** Returns the reason if this node refuses writes because it seems to be in the wrong cluster; otherwise null. */
   refusingWrites: () => string | null = () => null;
   /** Why the node stopped by itself; null if it did not. */
   fenced: string | null = null;

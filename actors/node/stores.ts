@@ -77,9 +77,9 @@ export async function openStore(
     const hadOutdated = saved.outdated === "all" || saved.outdated.length > 0;
     const store = { damage: engine.damageAtOpen, partitions, ...known };
     const { missing, outdated } = trustInStore(saved, store, core);
-    // Save which writes may be missing, even if the journal already says so: an unfinished earlier write may still
-    // clear that value. Save it in one record with the id of a new store. If only the id were saved before a crash, the
-    // node would mistake the empty store for a complete one.
+    // Save `missing` even if the journal already has this value, because a pending journal write may still reset it.
+    // Save it atomically with the id of a new store. If a crash left only the id, the node would mistake the new, empty
+    // store for a complete one.
     await journal.setAll([
       ...trustFacts({
         ...missing !== "nothing" && { missing },
@@ -111,7 +111,7 @@ export function openHintStore(
   });
 }
 
-/** Open a storage engine. `note` checks its data, and saves in the journal what it finds. */
+/** Opens a storage engine, and calls `note` on it before clients can write, for example to record lost data. */
 async function openIn<T>(
   { settings: { engine: name, sync, persist }, env, reserve, budget }: StoreParts,
   path: string,

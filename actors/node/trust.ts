@@ -87,7 +87,7 @@ export function backupFacts(journal: Pick<NodeJournal, "get">): Fact[] {
   return [[WAS_WHOLE, savedTrust(journal).missing === "nothing" ? YES : NO], ...trustFacts(NO_TRUST)];
 }
 
-/** Returns the journal values for a backup that starts a new cluster. Its data is current: no member has newer data. */
+/** Returns the journal values for a backup that is restored as a new cluster, in which no member has newer data. */
 export function newClusterFacts(journal: Pick<NodeJournal, "get">, clusterId: string): Fact[] {
   const isWhole = isSet(journal, WAS_WHOLE);
   return [
@@ -141,8 +141,8 @@ export function trustInStore(
   { damage, partitions, hadStore, isTheSame }: OpenedStore,
   core: { readonly mayHaveLost: typeof mayHaveLost } = { mayHaveLost },
 ): { readonly missing: SavedTrust["missing"]; readonly outdated: readonly number[] } {
-  // An incomplete record at the end of the log counts as damage too. It may be the rest of a write that was never
-  // acknowledged, or damage to the last acknowledged write, so the node asks the other owners for it.
+  // A truncated record at the end of the log counts as damage too. It may be an unacknowledged write, but it may also
+  // be an acknowledged write that was damaged. So the node fetches missing writes from the other owners.
   const isDamaged = damage.some(({ kind }) => kind !== "rebuilt");
   const wasNotWhole = saved.missing !== "nothing";
   const isLossy = core.mayHaveLost({ isDamaged, wasNotWhole, hadStore, isTheSame });
@@ -157,11 +157,11 @@ export function trustInStore(
 /** Decides how far a running node may rely on its data directory. This also depends on the reports of other members. */
 export class Trust {
   readonly #wasAlone: boolean;
-  /** The members that found this node's journal up to date: it lists every start of this node that they remember. */
+  /** The members that have confirmed in a handshake that this node's data directory is not an older copy. */
   readonly #confirmedBy = new Set<NodeId>();
-  /** The earlier starts of this node that its journal lacked, and is saving now. Each start has a random id. */
+  /** The boot ids of this node's earlier runs that other members reported, and that are being added to the journal. */
   readonly #learning = new Set<string>();
-  /** Whether another member knows a start of this node that was missing in the journal. */
+  /** Whether the data directory is an older copy: a member remembers a run of this node that the journal lacks. */
   #isOlderCopy = false;
 
   constructor(readonly journal: NodeJournal, readonly ring: () => Ring, readonly log: Log) {
@@ -173,7 +173,10 @@ export class Trust {
     return !this.#isOlderCopy && !this.journal.isCopy && savedTrust(this.journal).mayVote;
   }
 
-  /** Whether this directory is confirmed as up to date: by one member, or by all if it was moved or restored. */
+  /**
+   * Whether other members have confirmed that this data directory is not an older copy. One member is enough, unless
+   * the directory was moved or restored: then all members must confirm it.
+   */
   get isConfirmed(): boolean {
     if (!this.journal.isCopy) return this.#wasAlone || this.#confirmedBy.size > 0;
     const { identity } = this.journal;
@@ -189,13 +192,13 @@ export class Trust {
     this.#settle();
   }
 
-  /** Whether this node's journal lists this earlier start of the node, or is saving it now. */
+  /** Whether this earlier run of the node, identified by its boot id, is in the journal or is being added to it. */
   knows({ life, bootId }: ProcessStart): boolean {
     if (this.#learning.has(bootId)) return true;
     return this.journal.pastBootIds.includes(bootId) && this.journal.life > life;
   }
 
-  /** Called when a member knows a start of this node that the journal lacks, so this directory is an older copy. */
+  /** Called when the data directory turns out to be an older copy: a member remembers a run that the journal lacks. */
   async onForgotten(start: ProcessStart): Promise<void> {
     this.#isOlderCopy = true;
     this.#learning.add(start.bootId);
@@ -215,7 +218,7 @@ export class Trust {
   /** If all members have confirmed that a moved or restored directory is up to date, saves this in the journal. */
   #settle(): void {
     if (!this.journal.isCopy || !this.isConfirmed) return;
-    // If this fails, the node tries again when the next member accepts it.
+    // If saving fails, it is retried after the next successful handshake with a member.
     this.journal.settle().catch((error) => {
       this.log.warn("cannot mark a moved directory as current", { error });
     });

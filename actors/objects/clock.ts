@@ -19,7 +19,7 @@ export interface Dot {
   readonly counter: number;
 }
 
-/** A version vector, sorted by actor id. Each entry stands for a write of an actor and for all its earlier writes. */
+/** A version vector, sorted by actor id. The entry (actor, n) stands for the writes 1 to n of that actor. */
 export type Clock = readonly Dot[];
 
 /** The version vector that includes no writes. */

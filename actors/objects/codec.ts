@@ -39,7 +39,7 @@ import { isContentType, type Sibling, sizeBytes, type StoredObject } from "./obj
 import type { ActorId, EncodedObject } from "./ids.ts";
 import { isTally } from "./tally_codec.ts";
 
-/** The older version of the encoding. Its entries for replaced requests are longer. */
+/** Version 1 of the encoding, which is still read. It lists replaced writes by full request id, not by hash. */
 const LONG_VERSION = 1;
 const LONG_ENTRY_BYTES = 8 + ID_BYTES;
 const slab = new Slab(64 * 1024, 4 * 1024);
@@ -167,7 +167,10 @@ export function decodeObject(record: EncodedObject): StoredObject {
   return { clock, siblings, replaced };
 }
 
-/** Converts an encoded object of version 1 to the current version. Returns other or incomplete bytes unchanged. */
+/**
+ * Converts an encoded object from format version 1 to the current version. Returns the bytes unchanged if they have
+ * another version or are truncated.
+ */
 export function inThisVersion(record: EncodedObject): EncodedObject {
   if (record[0] !== LONG_VERSION) return record;
   const listAt = CLOCK_AT + CLOCK_ENTRY_BYTES * u16At(record, 1);
@@ -242,7 +245,7 @@ function readDot(reader: ObjectReader, clock: Clock, actorIndex: number): Dot {
   if (entry === undefined || counter > entry.counter) {
     throw new ObjectFormatError("the object has a sibling whose version is missing in the version vector");
   }
-  // Usually the dot equals the clock's entry for the same actor. Then the entry itself is returned, to save memory.
+  // If the version's id equals its actor's entry in the version vector, reuse that entry object to save memory.
   return counter === entry.counter ? entry : { actor: entry.actor, counter };
 }
 

@@ -22,12 +22,15 @@ export type ConflictPolicy = "siblings" | "last-write-wins";
 /** All conflict policies. */
 export const CONFLICT_POLICIES: readonly ConflictPolicy[] = ["siblings", "last-write-wins"];
 
-/** The versions that a write replaces: those that its client had seen, and with `last-write-wins` all `held` ones. */
+/**
+ * Returns a version vector of the versions that a write replaces. These are the versions that its client had seen
+ * (`context`). With `last-write-wins`, the write also replaces all versions in the stored object `held`.
+ */
 export function replacedBy(policy: ConflictPolicy, context: Clock, held: StoredObject | null): Clock {
   return policy === "siblings" || held === null ? context : join(context, held.clock);
 }
 
-/** Counts the values in `held` that a write replaces with `last-write-wins`, although its client had not seen them. */
+/** Counts the stored values that a write overwrites although its client never saw them (only `last-write-wins`). */
 export function unseen(policy: ConflictPolicy, seen: Seen, held: StoredObject | null): number {
   if (policy === "siblings" || held === null) return 0;
   return held.siblings.filter((sibling) => !sibling.tombstone && !hasSeen(seen, sibling)).length;
@@ -35,11 +38,11 @@ export function unseen(policy: ConflictPolicy, seen: Seen, held: StoredObject | 
 
 /** The part of an object that a reader gets. */
 export interface Shown {
-  /** The values, sorted by the names (dots) of their versions. */
+  /** The values, sorted by version id (actor id, then counter). */
   readonly values: readonly SiblingValue[];
   /**
-   * When the newest deleted or expired sibling was written; absent if there is none. If this is later than all
-   * `values`, the key counts as deleted for clients that expect a single value, such as Redis clients.
+   * The write time of the newest deleted or expired sibling; absent if there is none. Clients that expect a single
+   * value, such as Redis clients, see the key as deleted unless one of the `values` was written after this time.
    */
   readonly goneMs?: number;
 }
@@ -77,8 +80,8 @@ function isYounger(a: Sibling, b: Sibling): boolean {
 }
 
 /**
- * Returns the youngest value, for a reader that expects only one. If several are equally young, returns the one that
- * expires last. Returns null if the key does not exist, or if its youngest value was deleted or has expired.
+ * Returns the most recently written value, for a reader that expects only one. A tie goes to the value that expires
+ * last. Returns null if the key does not exist, or if its most recent value was deleted or has expired.
  */
 export function youngest({ values, goneMs = -1 }: Shown): SiblingValue | null {
   let found: SiblingValue | null = null;

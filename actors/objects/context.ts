@@ -36,7 +36,7 @@ import { isTally } from "./tally_codec.ts";
 const COUNT_BYTES = 4;
 const ENTRY_BYTES = 32;
 const CHECKSUM_BYTES = 4;
-/** Added to the number of clock entries if the context also has the increments of a counter (a tally). */
+/** A flag in the entry count of an encoded context. It is set if the context also lists a counter's increments. */
 const TALLIED = 2 ** 31;
 const SEPARATOR = Uint8Array.of(0);
 const slab = new Slab(4 * 1024, 1024);
@@ -44,7 +44,7 @@ const slab = new Slab(4 * 1024, 1024);
 /** The checksum of the cluster id that was used last. It is cached, because encoding the id takes time. */
 let cluster = { id: "", seed: crc32c(SEPARATOR) };
 
-/** The checksum of a context. It leaves out the last four bytes, where the checksum itself is stored. */
+/** Calculates the checksum of an encoded context, without its last four bytes, where the checksum is stored. */
 function checksum(bytes: Uint8Array, key: Uint8Array, clusterId: string): number {
   if (cluster.id !== clusterId) {
     cluster = { id: clusterId, seed: crc32c(SEPARATOR, crc32c(encodeUtf8(clusterId))) };
@@ -99,7 +99,10 @@ function withTally(bytes: Uint8Array, count: number): Seen | null {
   return seen !== null && isTally(tally) ? { ...seen, tally } : null;
 }
 
-/** Decodes `count` clock entries. If one more entry fits before the offset `end`, it names the client's own write. */
+/**
+ * Decodes the version vector of a client's context, which has `count` entries. An optional extra entry may follow, up
+ * to the offset `end`. That entry identifies the client's own last write.
+ */
 function seenIn(bytes: Uint8Array, count: number, end: number): Seen | null {
   const dots = (end - COUNT_BYTES) / ENTRY_BYTES;
   if (dots !== count && dots !== count + 1) return null;

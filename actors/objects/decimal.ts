@@ -27,7 +27,7 @@ export function unitsIn(text: string): bigint | null {
   return sign === "-" ? -units : units;
 }
 
-/** Read a whole number of 64 bits. Returns null for other ways to write it, such as `+1` or `01`. */
+/** Parses a 64-bit integer. Returns null unless the text is in canonical form: `+1` and `01` are rejected. */
 export function int64In(text: string): bigint | null {
   const number = /^(0|-?[1-9]\d{0,18})$/.test(text) ? BigInt(text) : null;
   return number !== null && BigInt.asIntN(64, number) === number ? number : null;

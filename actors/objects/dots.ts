@@ -16,7 +16,7 @@ export function newActorId(random: Random, _node: NodeId): ActorId {
   return random.bytes(16).toHex();
 }
 
-/** Issues the dots that name a store's new versions. */
+/** Issues a unique id for each new version that a store creates. The id is a dot: a pair (actor id, counter). */
 export class Dots {
   actorId: ActorId;
   /** How many versions the store has created under this actor id. */
@@ -26,12 +26,12 @@ export class Dots {
     this.actorId = newActorId();
   }
 
-  /** The name (dot) for the next version. It stays the same until {@link Dots.issued} is raised. */
+  /** Returns the id for the next version. Repeated calls return the same id until the caller increments `issued`. */
   next(): Dot {
     return { actor: this.actorId, counter: this.issued + 1 };
   }
 
-  /** Whether a clock includes a version that has the store's current actor id, but was never created by the store. */
+  /** Whether a version vector has a higher counter for this store's actor id than the store has ever issued. */
   isAhead(clock: Clock): boolean {
     return counterOf(clock, this.actorId) > this.issued;
   }

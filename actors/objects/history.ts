@@ -14,11 +14,14 @@ import { CLOCK_ENTRY_BYTES } from "./layout.ts";
 import { ENTRY_BYTES, NONE } from "./replaced.ts";
 import { hasTally, shortened, tallyEntries } from "./tally.ts";
 
-/** An object's old metadata is removed only if it has at least this many entries, because removal costs a write. */
+/** The fewest old metadata entries for which an object is cleaned up. A cleanup costs a write, so it must pay off. */
 export const LONG = 16;
-/** Old metadata is not worth removing if the object's values are more than this many times as large as it. */
+/** An object's old metadata is kept if its values are over 8 times larger: a rewrite would save too little space. */
 const MOST_TIMES = 8;
-/** This many unused version vector entries are removed even from a large object, as the vector has a maximum length. */
+/**
+ * An object with this many unused version vector entries is cleaned up even if its values are large. Otherwise the
+ * vector could reach its maximum length.
+ */
 const MANY_CLOCK_ENTRIES = 128;
 
 /** Whether the object holds nothing but tombstones. */
@@ -27,9 +30,9 @@ export function isDeleted({ siblings }: Pick<StoredObject, "siblings">): boolean
 }
 
 /**
- * Whether the object has so many old entries that they should be removed: replaced requests, clock entries of actors
- * that wrote none of the siblings, and increments of a counter. False if there are fewer than `least`, or if they are
- * small compared to the values. Also false if the object holds only tombstones, because then it is removed as a whole.
+ * Whether an object has enough old metadata to be worth a cleanup. Old metadata means the ids of replaced writes,
+ * version vector entries of actors that wrote no current sibling, and the increments of a counter. It must have at
+ * least `least` entries, and must not be tiny compared to the values. Always false for a deleted key.
  */
 export function hasLongHistory(object: StoredObject, least: number = LONG): boolean {
   const { clock, siblings, replaced } = object;
@@ -43,8 +46,8 @@ export function hasLongHistory(object: StoredObject, least: number = LONG): bool
 }
 
 /**
- * Returns the object without the entries that {@link hasLongHistory} counts. The increments of a counter are added up
- * to fewer entries. Returns null if the object holds only tombstones, because then it can be removed as a whole.
+ * Returns the object without its old metadata: the ids of replaced writes and the unused version vector entries. It
+ * also compacts a counter's list of increments. Returns null if the key is deleted, so the whole object can go.
  */
 export function withoutHistory(object: StoredObject): StoredObject | null {
   if (isDeleted(object)) return null;
@@ -54,7 +57,7 @@ export function withoutHistory(object: StoredObject): StoredObject | null {
   return { clock: clock.filter(({ actor }) => writers.has(actor)), siblings, replaced: NONE };
 }
 
-/** The ids of all actors that created versions which are still siblings. */
+/** The ids of the actors that wrote the object's current versions (its siblings). */
 function writersOf({ siblings }: StoredObject): ReadonlySet<ActorId> {
   const writers = new Set<ActorId>();
   for (const { dot, also } of siblings) {

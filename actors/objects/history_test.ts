@@ -23,7 +23,7 @@ function writtenBy(times: number, sizeBytes: number | null): StoredObject {
   return object!;
 }
 
-Deno.test("an object's record of replaced writes is due for cleanup at 8 writes, or later if the value is large (6000579)", () => {
+Deno.test("an object's metadata needs pruning after 8 overwrites, or after more if its value is large (6000579)", () => {
   const isLong = (times: number, sizeBytes: number | null) => hasLongHistory(writtenBy(times, sizeBytes));
   // Each write but the last leaves a clock entry of 24 bytes and a replaced request of 15.
   assertEquals([isLong(8, 10), isLong(9, 10)], [false, true]);
@@ -36,7 +36,7 @@ Deno.test("an object's record of replaced writes is due for cleanup at 8 writes,
   assertEquals(isLong(9, null), false, "a tombstone is collected as a whole");
 });
 
-Deno.test("the version vector entries of current siblings do not count as history that can be removed", () => {
+Deno.test("an object's version vector needs no pruning if its many entries all belong to current siblings", () => {
   let object: StoredObject | null = null;
   for (let n = 1; n <= 20; n++) {
     const actor = `${n}`.padStart(32, "0");

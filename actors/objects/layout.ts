@@ -33,7 +33,7 @@ export const SIBLING_BYTES: number = REQUEST_AT + ID_BYTES;
 
 // Flags of a sibling. All but the first say that an optional field follows.
 export const TOMBSTONE = 1;
-/** Flag: retries of the write created more versions. Their number (two bytes) and their names (dots) follow. */
+/** Flag: the write was retried and got extra version ids. Their count (two bytes) and the ids follow. */
 export const ALSO = 2;
 export const ALSO_BYTES = 10;
 /** Flag: the time at which the value expires follows. */
@@ -73,8 +73,8 @@ export function putId(bytes: Uint8Array, at: number, id: ActorId | RequestId): n
 }
 
 /**
- * A cache of recent actor ids: their bytes, and in `seenActors` their hex strings. The last byte of an id is its index.
- * Different ids may have the same index, so compare all bytes before using an entry.
+ * A cache of recent actor ids. This array holds their bytes, and `seenActors` holds their hex strings. The last byte of
+ * an id selects its slot. Different ids can share a slot, so a lookup must compare all bytes.
  */
 const seenIds = new Uint8Array(256 * ID_BYTES);
 const seenActors: ActorId[] = new Array(256).fill("0".repeat(ID_DIGITS));

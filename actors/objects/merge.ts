@@ -10,7 +10,7 @@ import { coversAny, dotsOf, type Sibling, type StoredObject } from "./object.ts"
 import { has, join as joinReplaced, type Replaced, withWrites } from "./replaced.ts";
 import { longerCopy } from "./tally.ts";
 
-/** Merges two objects of the same key. The limits on objects do not apply here: a merge is never refused. */
+/** Merges two objects of the same key. A merge never fails, even if the result exceeds the size or sibling limits. */
 export function merge(a: StoredObject, b: StoredObject): StoredObject {
   if (a === b) return a;
   const siblings: Sibling[] = [];
@@ -33,16 +33,16 @@ export function merge(a: StoredObject, b: StoredObject): StoredObject {
   return withoutReplaced(join(a.clock, b.clock), siblings, gone, joinReplaced(a.replaced, b.replaced));
 }
 
-/** Finds the sibling of an object that comes from the same client write as the given one, maybe under another dot. */
+/** Finds the object's sibling that comes from the same client write: it has the same version id or request id. */
 function sameWrite({ siblings }: StoredObject, { dot, requestId }: Sibling): Sibling | undefined {
   return siblings.find((one) => compareDots(one.dot, dot) === 0) ??
     siblings.find((one) => one.requestId === requestId);
 }
 
 /**
- * Combines two copies of one write: `mine`, from an object with the version vector `own`, and `theirs`, from one with
- * the vector `other`. Returns null if either object knows that the write was replaced. That is the case if its vector
- * includes a version id (dot) of the other copy that its own copy lacks.
+ * Combines two replicas' copies of one client write. `own` and `other` are the version vectors of the objects that hold
+ * `mine` and `theirs`. A retried write can have several version ids. Returns null if the write was overwritten: one
+ * replica has seen one of these ids, according to its vector, but no longer has that id in its copy.
  */
 function combined(mine: Sibling, own: Clock, theirs: Sibling, other: Clock): Sibling | null {
   if (mine.also === undefined && theirs.also === undefined && compareDots(mine.dot, theirs.dot) === 0) {
@@ -56,7 +56,7 @@ function combined(mine: Sibling, own: Clock, theirs: Sibling, other: Clock): Sib
   return added.length === 0 && copyOf(mine, theirs) === mine ? mine : withAllDots(mine, theirs);
 }
 
-/** Combines two siblings of the same write into one that has the dots of both. */
+/** Combines two copies of a retried write into one sibling that carries the version ids of both. */
 function withAllDots(a: Sibling, b: Sibling): Sibling {
   const dots = [...dotsOf(a), ...dotsOf(b)].sort(compareDots);
   const [dot, ...also] = dots.filter((one, at) => at === 0 || compareDots(dots[at - 1]!, one) !== 0);
@@ -70,8 +70,8 @@ function copyOf(a: Sibling, b: Sibling): Sibling {
 }
 
 /**
- * Chooses the siblings to keep if each of two objects says that all siblings of the other were replaced. This happens
- * if a retried write has replaced its own first version. One sibling of each write is kept, with all its dots.
+ * Restores siblings when a merge would leave none, because each object regards the other's siblings as overwritten.
+ * This can happen when the retry of a write has overwritten the first attempt. Keeps one sibling per client write.
  */
 function survivors(gone: readonly Sibling[]): Sibling[] {
   const kept = new Map<RequestId, Sibling>();
@@ -83,10 +83,11 @@ function survivors(gone: readonly Sibling[]): Sibling[] {
 }
 
 /**
- * Makes an object from `siblings`, but leaves out late retries: siblings whose request id is in `known`, the list of
- * replaced writes. Adds to this list the siblings that were left out, and the replaced siblings in `gone`. If all
- * siblings seem to be late retries, a client has used one request id for several writes. Then all siblings are kept,
- * because an additional value does less harm than a lost one.
+ * Builds the merged object. `known` lists the request ids of overwritten writes. A sibling with one of these ids is a
+ * late retry, and is dropped. The dropped siblings and those in `gone` are added to the list.
+ *
+ * Exception: if this would drop every sibling, a client has reused a request id for different writes. Then all siblings
+ * are kept, because an extra value does less harm than a lost one.
  */
 function withoutReplaced(
   clock: Clock,

@@ -56,9 +56,9 @@ import { ALSO_BYTES, CLOCK_ENTRY_BYTES, OBJECT_BYTES, SIBLING_BYTES, TIME_BYTES 
 import { has, newestMs, NONE, type Replaced, withWrites } from "./replaced.ts";
 import { ageOf, countedVersionOf, hasTally, seenTally, versionOf } from "./tally.ts";
 
-/** One version of a key. A dot identifies it: on all replicas, versions with the same dot have the same value. */
+/** One version of a key. Its unique id is `dot`: on all replicas, versions with the same id have the same value. */
 export interface Sibling {
-  /** The name of the version. If a retried write got several dots, this is the smallest. */
+  /** The id of the version. If retries of the write created several ids, this is the smallest one. */
   readonly dot: Dot;
   /** More ids of this version, sorted. Only present if its write was retried, and several attempts each got an id. */
   readonly also?: readonly Dot[];
@@ -71,16 +71,16 @@ export interface Sibling {
   /** CRC-32C of `value`, as the writer calculated it; 0 for a tombstone. */
   readonly crc32c: number;
   /**
-   * The creation time of the version in milliseconds since the Unix epoch, by the wall clock of its coordinator, but
-   * later than all versions of the key that the coordinator knew. It is shown to people, decides which replaced
-   * requests are forgotten first, and selects the newest value with the policy `last-write-wins`.
+   * When the version was created, in milliseconds since the Unix epoch, by the coordinator's wall clock. The time is
+   * raised if necessary, so that it is later than every version of the key that the coordinator knew. The policy
+   * `last-write-wins` uses it to pick the newest value. It also orders the list of replaced writes.
    */
   readonly wallMs: number;
-  /** When the value expires, if ever: milliseconds since the Unix epoch, by the common clock of the members. */
+  /** When the value expires, if ever: milliseconds since the Unix epoch, by the time that the members agree on. */
   readonly expiresMs?: number;
   /** The media type of the value, as its writer gave it. */
   readonly contentType?: string;
-  /** When the value was written, if it is older than this version: for example, if only the expiry time has changed. */
+  /** The original write time of the value. Only set if this version is later, e.g. it changed only the expiry time. */
   readonly ageMs?: number;
   /** The increments that are added to the value of a counter, as `tally_codec.ts` encodes them. */
   readonly tally?: Uint8Array;
@@ -90,13 +90,13 @@ export interface Sibling {
 export interface StoredObject {
   /** The version vector of the object. It includes all siblings, and all versions that are known to be replaced. */
   readonly clock: Clock;
-  /** The current versions of the key, sorted by their names ({@link Sibling.dot}). There is at least one. */
+  /** The current versions of the key, sorted by version id ({@link Sibling.dot}). There is at least one. */
   readonly siblings: readonly Sibling[];
-  /** The client writes that are known to be replaced, except for the oldest if there were too many. */
+  /** Lists the client writes that were overwritten, to recognise their late retries. Only the newest are kept. */
   readonly replaced: Replaced;
 }
 
-/** A client write from which {@link createVersion} creates a version. The store has never used the `dot` before. */
+/** A client write, as input to {@link createVersion}. `dot` is the id for the new version, and must be unused. */
 export interface Write extends Pick<Sibling, "dot" | "requestId" | "crc32c" | "wallMs"> {
   /** The versions that the writer had seen, as a version vector. The write replaces these versions. */
   readonly context: Clock;
@@ -111,21 +111,21 @@ export interface Write extends Pick<Sibling, "dot" | "requestId" | "crc32c" | "w
   /** See {@link Sibling.contentType}. */
   readonly contentType?: string | undefined;
   /**
-   * The time at which the present value was written, in milliseconds since the Unix epoch. It is set only if this write
-   * changes the expiry time of the value, or deletes an expired value. The new version keeps this old time, so that a
-   * value that another client writes meanwhile is younger, and wins. For a counter, such a write ignores `value`.
+   * The original write time of the stored value, in milliseconds since the Unix epoch. Only set if this write changes a
+   * value's expiry time or deletes an expired value. The new version keeps the original time, so it loses against a
+   * concurrent write of a new value. An expiry change of a counter ignores `value`.
    */
   readonly ageMs?: number | undefined;
   /**
-   * Whether `value` is a number to add to the present one, as decimal text. The write then replaces exactly the
-   * versions that the replica holds, whatever `context` is.
+   * Whether this write is an increment: `value` is the amount to add, as decimal text. An increment ignores `context`,
+   * and replaces exactly the versions that the replica holds.
    */
   readonly adds?: boolean | undefined;
-  /** The present time, by the common clock of the members. It shows whether a counter has expired. */
+  /** The current time, as the cluster's members agree on it. Used to check whether a counter has expired. */
   readonly nowMs?: number | undefined;
 }
 
-/** The result of {@link createVersion}. If the write changes nothing, `applied` is false, and its `dot` is not used. */
+/** The result of {@link createVersion}. `applied` is false if the write changed nothing and created no version. */
 export type VersionOutcome =
   | { readonly ok: true; readonly applied: boolean; readonly object: StoredObject }
   | {
@@ -171,8 +171,8 @@ export function createVersion(local: StoredObject | null, write: Write): Version
   const { clock, siblings, replaced } = local ?? NOTHING;
   const { dot } = write;
   if (local !== null && knows(local, write.requestId)) return { ok: true, applied: false, object: local };
-  // An increment carries the earlier increments over from the versions that it replaces. So it must replace only
-  // versions that this replica holds: the increments of any others would be lost.
+  // A counter's new version copies the increments of the versions that it replaces. So it may replace only versions
+  // that this replica holds. Replacing a version that is stored elsewhere would lose that version's increments.
   const isCount = write.adds ||
     write.ageMs !== undefined && write.value !== null && siblings.some(hasTally);
   const { context, own }: Pick<Write, "context" | "own"> = isCount ? { context: clock } : write;
@@ -204,17 +204,17 @@ export function createVersion(local: StoredObject | null, write: Write): Version
   return limitExceeded(local ?? NOTHING, object, write.value === null) ?? { ok: true, applied: true, object };
 }
 
-/** All names (dots) of a sibling. It has several if its write was retried. */
+/** Returns all version ids of a sibling. A sibling has several ids if its write was retried. */
 export function dotsOf({ dot, also }: Sibling): readonly Dot[] {
   return also === undefined ? [dot] : [dot, ...also];
 }
 
-/** Whether the clock includes the sibling, under any of its names (dots). */
+/** Whether the version vector includes this sibling. If retries gave the sibling several ids, any one is enough. */
 export function coversAny(clock: Clock, { dot, also }: Sibling): boolean {
   return covers(clock, dot) || also !== undefined && also.some((other) => covers(clock, other));
 }
 
-/** Whether a client has seen this sibling, under any of its names (dots). */
+/** Whether a client has seen this sibling. If retries gave the sibling several version ids, any one is enough. */
 export function hasSeen({ clock, own }: Seen, sibling: Sibling): boolean {
   return coversAny(clock, sibling) ||
     own !== undefined && dotsOf(sibling).some((dot) => compareDots(dot, own) === 0);
@@ -245,7 +245,7 @@ export function knows({ siblings, replaced }: StoredObject, requestId: RequestId
   return has(replaced, requestId);
 }
 
-/** The creation time of the newest version that the object knows, even if it was replaced. -1 if there is no object. */
+/** The creation time of the key's newest version, including overwritten versions. -1 if there is no object. */
 function newestOf(local: StoredObject | null): number {
   if (local === null) return -1;
   let newest = newestMs(local.replaced);

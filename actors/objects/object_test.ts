@@ -64,7 +64,7 @@ Deno.test("FAULTS 31: a write and its retry through another coordinator are merg
   assert(retried.ok && !retried.applied);
 });
 
-Deno.test("FAULTS 31: a write that a client has read is replaced completely, even if a retry has stored it twice", () => {
+Deno.test("FAULTS 31: if a retry stored a write under two version ids, a delete that has seen either id removes both", () => {
   const first = created(null, write(1, at(B, 1)));
   const again = created(null, write(1, at(A, 9)));
   const both = merge(first, again);
@@ -82,7 +82,7 @@ Deno.test("FAULTS 31: a write that a client has read is replaced completely, eve
   assert(!includes(blind, both) && includes(merge(blind, both), blind));
 });
 
-Deno.test("FAULTS 31: a late retry of a replaced write is recognised, even if the newer value was replaced, too", () => {
+Deno.test("FAULTS 31: a merge drops the duplicate of a retried write that was deleted, even if the key was written again since", () => {
   // Seed 915992275: the retry b1 was read and deleted, while the first attempt a1 was on a node that was cut off.
   const first = created(null, write(1, at(A, 1)));
   const retried = created(null, write(1, at(B, 1)));
@@ -94,7 +94,7 @@ Deno.test("FAULTS 31: a late retry of a replaced write is recognised, even if th
   assertEquals(dotsOf(merge(deleted, later)), ["a2"]);
 });
 
-Deno.test("object: after a write with a time in the far future, the latest replaced writes are still remembered", () => {
+Deno.test("object: a write with a timestamp in the far future does not stop the object from remembering the ids of later overwritten writes", () => {
   let object = created(null, write(1, at(A, 1), { wallMs: Number.MAX_SAFE_INTEGER - 1000 }));
   for (let n = 2; n <= 3 * LIMITS.replacedRequests; n++) {
     object = created(object, write(n, at(A, n), { context: object.clock, wallMs: n }));
@@ -273,7 +273,7 @@ Deno.test("merge: a write that was stored under several version ids (dots) becom
   }
 });
 
-Deno.test("merge: if each of two siblings is a retry of a write that the other one has replaced, both are kept", () => {
+Deno.test("merge: if two replicas applied the same two writes in opposite order, both writes become siblings", () => {
   const inTurn = (actor: string, ...requests: number[]) =>
     requests.reduce<StoredObject | null>((object, n, i) => {
       return created(object, write(n, at(actor, 1 + i), { context: object?.clock ?? EMPTY_CLOCK }));
@@ -281,7 +281,7 @@ Deno.test("merge: if each of two siblings is a retry of a write that the other o
   assertEquals(dotsOf(merge(inTurn(A, 1, 2), inTurn(B, 2, 1))), ["a2", "b2"]);
 });
 
-Deno.test("includes: the result is false if a merge would add clock entries or remove a sibling", () => {
+Deno.test("includes(a, b): it is false if merging b into a would add clock entries or remove a sibling", () => {
   const one = created(null, write(1, at(A, 1)));
   const two = created(one, write(2, at(A, 2)));
   assert(includes(one, { ...one }) && includes(two, one) && !includes(one, two));
@@ -295,7 +295,7 @@ Deno.test("includes: the result is false if a merge would add clock entries or r
   assertEquals([dotsOf(merge(full, less)), includes(full, less)], [["a1"], false]);
 });
 
-Deno.test("merge: the result remembers every replaced write that one of the two objects remembers", () => {
+Deno.test("merge: the result keeps the ids of overwritten writes from both objects", () => {
   const knownOf = (object: StoredObject) => [1, 2, 3, 4].filter((n) => has(object.replaced, request(n)));
   // On each of two replicas a different write was replaced. Both now hold the same sibling and the same clock.
   const first = created(null, write(1, at(A, 1)));

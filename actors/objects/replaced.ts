@@ -90,8 +90,8 @@ export function join(a: Replaced, b: Replaced): Replaced {
 }
 
 /**
- * Whether the list `by` begins with all entries of `list`. If `by` has its maximum length, older entries may have been
- * removed from it. So entries of `list` that are older than all entries of `by` are then ignored.
+ * Whether `list` is a prefix of the list `by`. A full list drops its oldest entries. So if `by` is full, the comparison
+ * skips the entries of `list` that are older than the first entry of `by`.
  */
 function isContinued(list: Replaced, by: Replaced): boolean {
   let from = 0;

@@ -26,8 +26,8 @@ import {
 import { ENTRY_BYTES, faultOf, TIME_BYTES } from "./replaced.ts";
 
 /**
- * Whether these bytes are a valid simple object whose value matches its CRC-32C. A simple object has a short history:
- * fewer than `long` clock entries and replaced requests together.
+ * Whether these bytes are a valid object of the common, simple kind: one value with a correct CRC-32C and no optional
+ * fields. Its version vector and its list of replaced writes must together have fewer than `long` entries.
  */
 export function isSimple(record: EncodedObject, long: number = LONG): boolean {
   const clockEnd = CLOCK_AT + CLOCK_ENTRY_BYTES * u16At(record, 1);
@@ -61,12 +61,12 @@ export function counterIn(record: EncodedObject, actor: ActorId): number {
 }
 
 /**
- * Whether the simple object `newer` is certainly the result of a write that replaced the only version in `older`.
- * Merging the two objects would then return `newer`.
+ * A fast check that avoids a merge. True if `older` has a single version, and `newer` is certainly the result of
+ * overwriting that version. Merging the two objects would then return `newer`.
  */
 export function replaces(newer: EncodedObject, older: EncodedObject): boolean {
   const clockEnd = CLOCK_AT + CLOCK_ENTRY_BYTES * u16At(newer, 1);
-  // `newer` must list the same replaced writes as `older`, and after them the only version of `older`.
+  // `newer` must have the same list of overwritten writes as `older`, plus one last entry: the write in `older`.
   const writes = u16At(newer, clockEnd) - 1;
   const lastAt = clockEnd + 2 + ENTRY_BYTES * writes;
   const olderAt = lastAt + 4;

@@ -32,11 +32,11 @@ const ITEM = 1;
 /** In the key of an item, 00 01 marks the end of the parent's key. A byte 00 in the parent's key becomes 00 ff. */
 const END = 1;
 
-/** A stored key, as clients know it. */
+/** A decoded storage key: the key that the client uses, and the item (such as a hash field), if there is one. */
 export interface ReadKey {
   /** The client's key, or the key that the item belongs to. */
   readonly key: Uint8Array;
-  /** Absent if this is not the key of an item. */
+  /** The item within the key, such as a field of a hash or a member of a set. Absent for a plain key. */
   readonly item?: { readonly type: number; readonly name: Uint8Array };
 }
 
@@ -65,7 +65,7 @@ export function itemKeyOf(parent: Uint8Array, type: number, item: Uint8Array): U
   return concatBytes(itemsPrefixOf(parent), Uint8Array.of(0, END, type), item);
 }
 
-/** Returns the bytes with which the stored key of an item begins if its parent's key begins with `prefix`. */
+/** Returns the storage key prefix shared by all items (such as hash fields) of the keys that begin with `prefix`. */
 export function itemsPrefixOf(prefix: Uint8Array): Uint8Array {
   const zeros = prefix.reduce((count, byte) => byte === 0 ? count + 1 : count, 0);
   const stored = new Uint8Array(2 + prefix.length + zeros);

@@ -40,7 +40,7 @@ Deno.test("stored key: keys keep their order, and items of collections are sorte
   }));
 });
 
-Deno.test("stored key: if the keys of collections have a common prefix, their stored items begin with the same bytes, and no others do", () => {
+Deno.test("stored key: a scan by prefix finds exactly the items of those Redis collections whose keys have the prefix", () => {
   fc.assert(fc.property(bytesOf(0), item, (prefix, one) => {
     const begins = (bytes: Uint8Array, by: Uint8Array) => equalBytes(bytes.subarray(0, by.length), by);
     assertEquals(begins(storedItem(one), itemsPrefixOf(prefix)), begins(one.parent, prefix));

@@ -37,13 +37,13 @@ const ALL: ActorId = "0".repeat(2 * ID_BYTES);
 
 /** The state of a counter, from all its siblings together. */
 interface Counter extends Tally {
-  /** The sibling whose value the increments are added to: the youngest. Null if there are no siblings. */
+  /** The most recently written sibling. The increments are added to its value. Null if there are no siblings. */
   readonly base: Sibling | null;
   /** The creation time of the newest sibling; 0 if there are none. */
   readonly wallMs: number;
 }
 
-/** The parts of a counter that give its present number. */
+/** The parts that add up to a counter's current value: the base value and the increments. */
 type Summands = Pick<Counter, "base" | "entries">;
 
 /** When the value of a sibling was written. A version that only sets an expiry time keeps the time of the old value. */
@@ -67,7 +67,7 @@ export function counted(siblings: readonly Sibling[]): Sibling {
   return { ...base, tombstone: false, value, crc32c: crc32c(value), wallMs };
 }
 
-/** Returns the state of a counter. `seen` has more increments to include, from the context that a client has sent. */
+/** Combines the siblings of a counter into one state. `seen`: further increments, from the client's context. */
 function counterOf(siblings: readonly Sibling[], seen?: Uint8Array): Counter {
   const tallies = seen === undefined ? [] : [decodeTally(seen)];
   let base: Sibling | null = null;
@@ -83,14 +83,14 @@ function counterOf(siblings: readonly Sibling[], seen?: Uint8Array): Counter {
 }
 
 /**
- * When the value of a sibling was last changed: see {@link Tally.changedMs}. For the delete of an expired value, this
- * is the time at which the value expired. So the delete does not remove an increment that was made after that time.
+ * Returns when a client last set a sibling's value or expiry time. A tombstone for an expired value returns the expiry
+ * time instead. So an increment that was made after the expiry counts as newer than the tombstone.
  */
 function changeOf({ tombstone, expiresMs, wallMs }: Sibling, tally: Tally | null): number {
   return tombstone && expiresMs !== undefined ? expiresMs : tally?.changedMs ?? wallMs;
 }
 
-/** Whether the value of `a` is younger than that of `b`. If both are equally old, all replicas make the same choice. */
+/** Whether the value of `a` was written later than that of `b`. Ties are broken the same way on all replicas. */
 function isYounger(a: Sibling, aChangedMs: number, b: Sibling, bChangedMs: number): boolean {
   const order = ageOf(a) - ageOf(b) || aChangedMs - bChangedMs || a.crc32c - b.crc32c;
   return order > 0 || order === 0 && (a.expiresMs ?? Infinity) > (b.expiresMs ?? Infinity);
@@ -109,8 +109,8 @@ function joined(tallies: readonly Tally[]): TallyEntry[] {
 /** Merges two copies of an actor's entry in a list of counter increments. */
 function joinedEntry(a: TallyEntry, b: TallyEntry): TallyEntry {
   const { actor, counter, total } = a.counter >= b.counter ? a : b;
-  // Take the copy in which clients have seen more increments. If that is equal, take the newer copy (higher `counter`):
-  // the entry may have been removed and started again at 0, and then the older sums no longer apply.
+  // `seenCounter` marks the increments that a client has reset by setting the counter. Take the copy with the higher
+  // mark. On a tie take the newer copy, because the entry may have been removed and restarted at 0 since the older one.
   const isSeenLater = a.seenCounter - b.seenCounter || a.counter - b.counter;
   const { seenCounter, seenTotal } = isSeenLater >= 0 ? a : b;
   return { actor, counter, total, seenCounter, seenTotal };
@@ -120,7 +120,7 @@ function sorted(entries: readonly TallyEntry[]): TallyEntry[] {
   return entries.toSorted((a, b) => a.actor < b.actor ? -1 : 1);
 }
 
-/** Whether an actor has increments that still count: no client had seen them when it set or deleted the counter. */
+/** Whether an actor's entry has increments that still count, because no write or delete of the counter reset them. */
 function isOpen({ counter, seenCounter }: TallyEntry): boolean {
   return counter > seenCounter;
 }
@@ -162,8 +162,8 @@ export function versionOf(
 }
 
 /**
- * Returns the new version of a counter after an increment, or with a new expiry time. The version replaces all
- * `siblings`. Returns `gone` if only the expiry time should change, but the counter no longer exists.
+ * Returns a counter's new version after an increment or a change of its expiry time. The version replaces all
+ * `siblings`. Returns `gone` for an attempt to change the expiry time of a deleted or expired counter.
  */
 export function countedVersionOf(
   siblings: readonly Sibling[],
@@ -206,9 +206,9 @@ function incremented(counter: Summands, amount: string, { actor, counter: n }: D
 }
 
 /**
- * Returns the counter increments in `siblings` and `seen`, marked as already seen by a client; undefined if there are
- * none. A write that sets or deletes the counter stores this list, so that these increments are not added to its value.
- * A client that reads a counter gets this list in its context.
+ * Returns a counter's increments from `siblings` and `seen`, all marked as seen by the client; undefined if there are
+ * none. Marked increments are not added to the value. A client gets this list in its context when it reads a counter. A
+ * write that sets or deletes the counter stores the list, and so resets exactly these increments.
  */
 export function seenTally(
   siblings: readonly Sibling[],
@@ -228,8 +228,9 @@ function withAllSeen(entry: TallyEntry): TallyEntry {
 }
 
 /**
- * Moves the increments of all writers of a counter into one entry, {@link ALL}. The other entries stay, but count as 0.
- * The combined entry uses the time of the newest sibling as its version number. Null if the sum is too large.
+ * Sums the increments of all writers of a counter into one entry, which has the reserved id {@link ALL}. The writers'
+ * own entries stay, but no longer count. The version number of the combined entry is the creation time of the newest
+ * sibling. Returns null if the sum is too large.
  */
 function addedUp({ entries, wallMs }: Counter): readonly TallyEntry[] | null {
   const single = entries.filter(({ actor }) => actor !== ALL);
@@ -247,16 +248,15 @@ export function tallyEntries({ tally }: Sibling): number {
 }
 
 /**
- * Makes a counter's list of increments shorter. All owners of the key must hold this sibling and no other, and nobody
- * may hold an older version: see `history.ts`.
+ * Compacts a counter's list of increments, which has one entry per writer. Precondition: all owners of the key hold
+ * only this sibling, and no older version exists anywhere (`history.ts`).
  *
- * This takes two steps, because the owners do not take a step at the same moment. The first step adds up all increments
- * in one entry, and marks them as seen in the other entries. If an owner that has not taken the step creates a version,
- * the marks show that the increments in it are in the sum already. When all owners have taken the first step, the
- * second step removes the marks.
+ * Owners do not compact at the same moment, so compaction takes two calls. The first call sums all entries into one,
+ * and marks the writers' own entries as already counted. These marks prevent double counting in a merge with an owner
+ * that has not compacted yet. The second call, after all owners have made the first, removes the marked entries.
  *
- * A client may still have a context from before the first step. If this client has seen only some of the increments,
- * and sets the counter, all increments are added to the new value. So none is lost.
+ * A client may set the counter with a context from before the compaction. If that context has only some of the summed
+ * increments, the whole sum is added to the new value. So no increment is lost.
  */
 export function shortened(sibling: Sibling): Sibling {
   const { tally: _, ...rest } = sibling;

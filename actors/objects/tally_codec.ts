@@ -14,7 +14,7 @@ export interface TallyEntry {
   readonly counter: number;
   /** The sum of the actor's increments up to version `counter`. */
   readonly total: string;
-  /** Increments up to this version number no longer count, because a client saw them before it set the counter. */
+  /** The actor's increments up to this version number were reset: a client saw them, then overwrote the counter. */
   readonly seenCounter: number;
   /** The sum of the actor's increments up to version `seenCounter`. */
   readonly seenTotal: string;
@@ -23,8 +23,8 @@ export interface TallyEntry {
 /** The increments that are added to the value of a counter. */
 export interface Tally {
   /**
-   * When a client last set the value, or changed the time at which it expires. Each increment copies the value and its
-   * expiry time to a new version. If copies differ, the one with the latest `changedMs` is up to date.
+   * When a client last set the counter's base value or expiry time. Increments leave this time unchanged. If siblings
+   * disagree on the base value or the expiry time, this time helps to decide which sibling is up to date.
    */
   readonly changedMs: number;
   /** One entry for each actor, sorted by actor id; at least one. */

@@ -398,7 +398,7 @@ for (const [bug, core] of Object.entries(PLANTED)) {
   });
 }
 
-Deno.test("counter: a reader gets the newest value that was set, plus all increments that no set or delete had seen", () => {
+Deno.test("counter: its value is the newest value that was set, plus all increments that no set or delete has overwritten", () => {
   fc.assert(rightNumbers(CORE), { numRuns: 500 });
 });
 

@@ -10,7 +10,7 @@ export function run(command: string, address: string, purpose: string): Help {
   return { purpose, command: `denamo ${command} ${at(address)}` };
 }
 
-/** Advises to start the member at `address` again. The text reads "start `name` again". */
+/** Returns the advice to restart the member at `address`. `name` is what the advice calls the member. */
 export function startAgain(address: string, name = "it"): Help {
   const purpose = `start ${name} again (if its process hangs, end it first); then check it with`;
   return run("health", address, purpose);
@@ -41,11 +41,11 @@ function at(address: string): string {
   return host === DEFAULT_HOST ? `-p ${port}` : `--host ${host} -p ${port}`;
 }
 
-/** An address for a new node: the host of the first member, and a port that no member there and no seed uses. */
+/** Suggests an address for a new node: the first member's host, with a port that no seed or member on it uses. */
 export function nextAddress({ members }: Ring, seeds: readonly string[]): string {
   const { host } = split(members[0]!.address);
   const there = members.map(({ address }) => split(address)).filter((one) => one.host === host);
-  // A seed may be on this host under another name. So avoid the ports of all seeds.
+  // Avoid the ports of all seeds, whatever their host: a different host name may still mean the same machine.
   const taken = [...there, ...seeds.map(split)].map(({ port }) => Number(port));
   let port = Math.min(Math.max(...taken) + 1, 65_535);
   while (taken.includes(port)) port--;

@@ -1,4 +1,4 @@
-/** Checks the state of this node regularly, to know how long each problem exists, and to log when requests fail. */
+/** Checks this node's health periodically. Tracks how long each problem has lasted, and logs when requests fail. */
 
 import type { CoordinatorProtocol, CoordinatorStatus } from "../coordinator/protocol.ts";
 import type { GossiperProtocol } from "../gossiper/protocol.ts";
@@ -50,7 +50,7 @@ export class Health {
 
   constructor(readonly self: Operator) {}
 
-  /** Returns the state of the node, found at most `ageMs` ago. Rejects if one of the node's actors does not answer. */
+  /** Returns the node's state, cached for at most `ageMs`. Rejects if one of the node's actors does not answer. */
   look(ageMs = 0): Promise<Look> {
     const now = this.self.context.environment.clock.now();
     if (now - this.#last.atMs >= ageMs) this.#last = { atMs: now, look: this.#look() };
@@ -88,7 +88,10 @@ export class Health {
     }
   }
 
-  /** Sends the ring to connected members that send no gossip: they may have an older ring without this node. */
+  /**
+   * Sends the ring to members that are connected but do not gossip with this node. They may have an outdated ring,
+   * which does not list this node yet.
+   */
   #sendRingToSilent(news: readonly MemberView[], links: readonly Link[]): void {
     const connected = new Set(links.filter((link) => link.connected).map(({ node }) => node));
     const manager = this.self.context.ref<RingManagerProtocol>("ring_manager");

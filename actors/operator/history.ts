@@ -98,7 +98,7 @@ function problems(before: Overview, now: Overview): Found[] {
 /** These problems create no event of their own, because the events about members and membership already cover them. */
 const KNOWN: readonly string[] = ["member-down", "change-waits"];
 
-/** Returns the problems that only `some` has. Ignores the messages, because they may change while a problem lasts. */
+/** Returns the problems that are in `some` but not in `others`. Compares by code and member, not by message. */
 function onlyIn(some: readonly ReportedProblem[], others: readonly ReportedProblem[]): ReportedProblem[] {
   const keyOf = ({ code, member }: ReportedProblem) => `${code} ${member}`;
   const known = new Set(others.map(keyOf));

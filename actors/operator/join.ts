@@ -61,7 +61,7 @@ async function joinAlone(self: Operator, known: string, replaces: NodeId | null,
   candidacy.inDoubtWith = known;
   candidacy.replaces = replaces;
   const outcome = await ask(self, ring, known, replaces, planned);
-  // Even if this request to join is refused, an earlier one may still succeed: the members may still vote on it.
+  // A refusal does not always settle the join: the members may still be voting on an earlier request of this node.
   const isOpen = !outcome.ok &&
     (outcome.code === IN_DOUBT || inDoubtWith !== null && !DECIDES.has(outcome.code));
   if (!isOpen) await settle(self);
@@ -76,7 +76,7 @@ async function settle({ options, candidacy }: Operator): Promise<void> {
 /** Error code: this node may have joined the cluster, but does not know it yet, or cannot save the new ring. */
 const IN_DOUBT = "in-doubt";
 
-/** If a request to join is refused with one of these codes, no earlier request has succeeded either. */
+/** Refusal codes that settle a join for good: they prove that this node's earlier requests to join failed, too. */
 const DECIDES: ReadonlySet<string> = new Set(["mismatch", "has-data", "removed", "already-joined"]);
 
 export async function askAgain(self: Operator, waitMs: number): Promise<void> {
@@ -137,7 +137,10 @@ export async function rejoin(self: Operator, known: string): Promise<void> {
 /** How often a node checks whether its address still belongs to a member of another cluster. */
 const LOOK_AGAIN_MS = 15_000;
 
-/** Refuses client writes if `state`, the answer of the node at `known`, lists a member at this node's address. */
+/**
+ * Makes this node refuse client writes if its address belongs to a member of another cluster. `state` describes that
+ * cluster, as reported by the node at the address `known`.
+ */
 function checkPlace(self: Operator, known: string, state: ClusterState | null): void {
   const { options: { member: { address }, directory }, candidacy } = self;
   const isTaken = state?.members.some((one) => one.address === address) ?? candidacy.misplaced !== null;

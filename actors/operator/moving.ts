@@ -18,19 +18,19 @@ import { propose } from "../ring_manager/vote.ts";
 import { ASK, type Operator } from "./options.ts";
 import type { ChangeOutcome, MovesView, Planned, Preview, PreviewRequest } from "./protocol.ts";
 
-/** The longest time for the votes on a membership change, including ballots that other proposers win. */
+/** How long a node tries to get a membership change agreed, including retries after losing to other proposers. */
 export const CHANGE_MS = 20_000;
 /** How long to wait for another change to end. This is short, so that the caller gets an answer in time. */
 const LATER_MS = 3_000;
 const REBALLOT_MS = 300;
 const UNDER_WAY = "change-under-way";
-/** The estimated time for the votes of a change. The time to copy the data is added to it. */
+/** The estimated time for all votes of a membership change. A preview adds the time needed to copy the data. */
 const STEPS_MS = 3_000;
 const WEIGH = { timeoutMs: 1_000 };
 
 export const EMPTY_ONLY = "a node must be empty to become a member";
 
-/** Says why a node that holds data cannot join the cluster of the node at `known`, and how to save the data. */
+/** Returns the error message for a node that cannot join because it holds data. It tells how to keep the data. */
 export function notEmpty(address: string, what: string, directory: string, known: string): string {
   return `${address} holds ${what} in ${directory}; ${EMPTY_ONLY}: stop it, move that directory away, and start it ` +
     `with --seeds ${known}. To get the data, start a node with the moved directory at another port, and use ` +
@@ -52,7 +52,7 @@ export function memberNews({ context }: Operator) {
 /** The next step of a change: propose a new ring, refuse the change, or try again later. */
 type Wish = { readonly next: Ring; readonly fence: boolean } | Refusal | "later";
 
-/** Changes the ring by votes, until `isDone` is true for it. Before each vote, `wish` returns the next step. */
+/** Proposes new rings to the members until the current ring satisfies `isDone`. `wish` makes each proposal. */
 export async function agree(
   self: Operator,
   isDone: (ring: Ring) => boolean,
@@ -94,7 +94,7 @@ export async function agree(
   return refusal("no-agreement", "the members did not agree on a new ring in time; try again");
 }
 
-/** Wraps `wish`, so that a membership change is refused if the ring's epoch is not the one it was planned for. */
+/** Wraps the function that proposes the next ring. The wrapper refuses if the ring has changed since planning. */
 export function asPlanned({ epoch }: Planned, wish: (ring: Ring) => Wish): (ring: Ring) => Wish {
   return (ring) => {
     if (epoch === undefined || epoch === ring.epoch) return wish(ring);
@@ -111,7 +111,7 @@ function unreachable(self: Operator, ring: Ring, missing: readonly NodeId[], fen
   return refusal("unreachable", `${who}; these do not: ${addressesOf(self, ring, missing)} (${why})`);
 }
 
-/** Ends a vote that has blocked client writes for too long, by proposing an unchanged ring. */
+/** Ends a stalled vote on the next ring, which blocks client writes. To do so, proposes a ring with no changes. */
 export async function inquire(self: Operator): Promise<void> {
   const { context } = self;
   const { clock, random } = context.environment;
@@ -184,7 +184,7 @@ export async function cancel(self: Operator): Promise<ChangeOutcome> {
   return outcomeOf(agreed);
 }
 
-/** The first step of a membership change. If the cluster has no data (`isEmpty`), this is the only step. */
+/** Plans the first new ring of a membership change. If the cluster has no data (`isEmpty`), it is the final ring. */
 export function wishFor({ options }: Operator, ring: Ring, change: Change, isEmpty = false): Wish {
   const planned = plan(ring, change, (member) => options.addresses.of(member));
   if (planned.ok) return { next: isEmpty ? planned.next : planned.begun, fence: isEmpty };
@@ -222,7 +222,7 @@ export async function preview(self: Operator, request: PreviewRequest): Promise<
   if (!planned.ok) return refusal(planned.code, planned.message);
   const weights = await weigh(self, ring);
   const bytes = planned.moves.reduce((sum, { partition }) => sum + (weights.get(partition) ?? 0), 0);
-  // Assume that the other members may copy as many bytes per second as this node.
+  // For the time estimate, assume that all members have the same bandwidth limit for copying as this node.
   const { bytesPerS } = budget.status();
   const receivers = new Set(planned.moves.map(({ to }) => to)).size;
   return {

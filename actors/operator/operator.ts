@@ -25,7 +25,7 @@ import { restoreVotes } from "./restore_votes.ts";
 import { Seeds } from "./seeds.ts";
 import * as views from "./views.ts";
 
-/** Changing a user takes two requests to each member, and hashing a password is slow on purpose. */
+/** A long timeout: changing a user account takes two requests to each member, and password hashing is slow. */
 const CHANGE_USER = { timeoutMs: 10_000 };
 
 export function operator(options: OperatorOptions): ActorSpec<OperatorActorProtocol> {
@@ -93,7 +93,7 @@ export function operator(options: OperatorOptions): ActorSpec<OperatorActorProto
         seek: ({ waitMs }) => seeds.seek(waitMs),
         async look() {
           context.after(LOOK_MS, "look", {});
-          // One of the node's own actors may be restarting or busy. The next check tries again.
+          // Ignore a failed request to a local actor, which may be restarting or busy. The next health check retries.
           await health.watch().catch((error) => {
             if (!(error instanceof AskError)) throw error;
           });

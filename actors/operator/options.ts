@@ -27,8 +27,8 @@ export interface OperatorOptions {
   readonly addresses: Pick<Addresses, "of" | "located" | "onIntroduced">;
   readonly seeds: readonly string[];
   /**
-   * Loads and saves the address of the node that this node has asked to admit it; null if the outcome of every request
-   * is known. If this node has asked to replace a member, a space and the id of that member follow the address.
+   * Persists a join request whose outcome is still unknown. The text is the address of the node that was asked, or null
+   * if no request is pending. For a request to replace a member, the text is `<address> <member id>`.
    */
   readonly asked: { load(): string | null; save(known: string | null): Promise<void> };
   readonly others: OtherNodes;
@@ -38,13 +38,13 @@ export interface OperatorOptions {
   runtime(): RuntimeFigures;
   /** The processor time and the memory that this process uses; null for a simulated node. */
   process(): ProcessFigures | null;
-  /** Sets the functions that return why the node refuses all requests, or only writes; null if it does not. */
+  /** Registers two callbacks. They return why the node refuses all requests, or all writes; null if it accepts them. */
   setRefusing(refusing: () => string | null, refusingWrites: () => string | null): void;
 }
 
 /** Sends requests to nodes that may not be members of this node's cluster. */
 export interface OtherNodes {
-  /** If no answer comes, the error code is `unreachable` if the request certainly had no effect, else `timeout`. */
+  /** Sends a request. Without an answer it fails with `unreachable` (certainly no effect) or `timeout` (unknown). */
   ask<K extends AskKind<OperatorProtocol>>(
     address: string,
     kind: K,
@@ -81,23 +81,23 @@ export type LinksProtocol = { describe: [Record<never, never>, readonly Link[]] 
 /** The state of this node's attempts to join another cluster. During an attempt, no node can join this one. */
 export class Candidacy {
   isAsking = false;
-  /** How many nodes this node is admitting. Meanwhile it does not ask to join a cluster. */
+  /** How many join requests of other nodes this node is handling. While any is open, it joins no cluster itself. */
   admitting = 0;
-  /** The address of the node that was asked to admit this one, if the outcome is unknown. Saved on disk. */
+  /** The address to which this node sent a join request whose outcome is still unknown; else null. Saved on disk. */
   inDoubtWith: string | null;
   /** The member that this node has asked to replace. Saved on disk. */
   replaces: NodeId | null;
-  /** This node's rank when two new nodes ask to join each other. Null if it does not ask its seeds, or holds data. */
+  /** Breaks the tie if two new nodes try to join each other. Null if this node holds data or does not use seeds. */
   claim: Claim | null = null;
-  /** Whether this node has agreed to join another node since it last began to ask its seeds. */
+  /** Whether this node has promised, in its current search for a cluster, to join another new node. */
   hasGivenWay = false;
   refusal: Refused | null = null;
-  /** Why this node should not be alone in a cluster: the ring of another cluster lists this node or its address. */
+  /** Set if this node runs alone although another cluster lists its id or address. It then refuses client writes. */
   misplaced: Refused | null = null;
-  /** The timers that are set: see `join.ts`. */
+  /** The pending timers of `join.ts`. They repeat a join request, or check whether this node's address is taken. */
   readonly timers = new Set<"askAgain" | "lookAgain">();
 
-  /** `asked`: see `OperatorOptions`. `isSeeking`: whether this node still has to join or found a cluster. */
+  /** `asked`: the saved join request, if one is pending. `isSeeking`: the node has yet to join or found a cluster. */
   constructor(asked: string | null, public isSeeking: boolean) {
     const [inDoubtWith = null, replaces = null] = asked?.split(" ") ?? [];
     this.inDoubtWith = inDoubtWith;
@@ -111,12 +111,12 @@ export interface Claim {
   readonly isFirst: boolean;
 }
 
-/** Whether the node with claim `b` joins the node with claim `a`, and not the other way round. */
+/** Breaks the tie when two new nodes try to join each other. True if `a` founds the cluster and `b` joins it. */
 export function goesFirst(a: Claim, b: Claim): boolean {
   return a.isFirst === b.isFirst ? a.node < b.node : a.isFirst;
 }
 
-/** Error code: the asked node does not admit the asking node, but will join the asking node instead. */
+/** Error code when two new nodes try to join each other: the receiver refuses, and will join the sender instead. */
 export const AFTER_YOU = "after-you";
 
 /** Whether this node tries to join a cluster, or does not know the outcome of an attempt. */

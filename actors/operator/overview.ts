@@ -10,12 +10,12 @@ import { LIMITS } from "../runtime/limits.ts";
 
 /** The most members that are asked for one overview. In a larger cluster, the members take turns. */
 const MOST_ASKED = 10;
-/** A member's report is ignored if it is older than this. Large clusters allow more, as each member is asked less. */
+/** A member's report expires after this time. Large clusters use a multiple, as they poll each member less often. */
 const STALE_MS = 20_000;
 
 /** A node's report about itself. When an actor of the node restarts, its counters begin at 0 again. */
 export type NodeSummary = {
-  /** The node's uptime when it made this report. Rates are calculated with it, because a report may arrive late. */
+  /** The node's uptime when it made this report. Rates use this time, not the arrival time, which may be delayed. */
   readonly uptimeMs: number;
   readonly problems: readonly Problem[];
   /** Requests that the node answered as their coordinator. */
@@ -26,7 +26,7 @@ export type NodeSummary = {
   readonly p99Ms: number | null;
   /** Outdated copies of keys that reads and anti-entropy have repaired. */
   readonly repairs: number;
-  /** The time since the node last found all its partitions equal to those of the other owners; null if unknown. */
+  /** The time since anti-entropy last confirmed that all partitions match their other replicas; null if unknown. */
   readonly equalMs: number | null;
   readonly dashboard: string | null;
   readonly keys: number;
@@ -138,7 +138,7 @@ export class Reports {
     this.#last.set(node, { atMs, summary, rates });
   }
 
-  /** `nowMs` is the time of the monotonic clock, and `wallMs` that of the wall clock. */
+  /** Builds the overview of the cluster from the members' reports. `nowMs` is monotonic time, `wallMs` wall time. */
   overview(known: Known, nowMs: number, wallMs: number): Overview {
     const staleMs = STALE_MS * Math.ceil(known.members.length / MOST_ASKED);
     const ids = new Set(known.members.map(({ id }) => id));

@@ -23,10 +23,10 @@ export interface Facts {
   /** The seeds that this node asks to admit it, and their last refusal; null if this node is a member already. */
   readonly asks: { readonly seeds: readonly string[]; readonly refusal: Refused | null } | null;
   readonly isFenced: boolean;
-  /** Whether this node's answers to reads count towards R: see `actors/node/trust.ts`. */
+  /** Whether it is confirmed that this node does not run on an old backup. Until then its reads do not count for R. */
   readonly isConfirmed: boolean;
   readonly votes: boolean;
-  /** Why the replica store (`store`) or other files (`others`) take no writes: `full: …` or `poisoned: …`. */
+  /** Why writes to the replica store, or to the node's other files, fail: a full disk or an earlier I/O error. */
   readonly refusing: { readonly store: string | null; readonly others: string | null };
   readonly damagedFiles: number;
   readonly incomplete: ReadonlySet<number>;
@@ -44,12 +44,12 @@ export interface Refused {
   readonly message: string;
 }
 
-/** A smaller difference between the clocks is not reported: it is normal without a time server. */
+/** Clock skew is reported only from this size on. Smaller skew is normal on machines without a time server. */
 const CLOCK_MS = 5_000;
 /** A broken connection is reported only after this time, because most nodes reconnect sooner. */
 const RECONNECT_MS = 5_000;
 const VOTE_MS = 5_000;
-/** If a member is alive, but hints for it are still not delivered after this time, this is reported. */
+/** Undelivered hints for a live member are reported as a problem after this time. */
 const HINTS_MS = 60_000;
 /** Failed requests are reported only if there were at least 10 recent requests, and at least 1 in 10 has failed. */
 const FEW_REQUESTS = 10;
@@ -112,7 +112,7 @@ function notLetIn({ asks, address, directory }: Facts): Finding | null {
   const why = refusal === null ? `no answer from ${seeds.join(", ")}` : `${refusal.by}: ${refusal.message}`;
   const message =
     `this node has not joined the cluster yet; it keeps trying, and refuses writes until then (${why})`;
-  // If this node's settings differ from those of the cluster, the refusal ends with the right command-line flag.
+  // If the join was refused for a different setting, the message ends with the flag that fixes it. Extract that flag.
   const [flag] = refusal?.code === "mismatch" ? /--[\w-]+ [\w.-]+$/.exec(refusal.message) ?? [] : [];
   const help = flag === undefined ? run("health", seed, "see whether that node is well") : {
     purpose: `stop this node, remove ${directory} (it has no keys), and start the node again with`,
@@ -176,7 +176,7 @@ function writesHeldUp({ isFenced, asks, address }: Facts): Finding | null {
 
 // --- this node needs attention ---------------------------------------------------------------------------------
 
-/** The store and the journal are usually on one disk. So if both report a full disk, the verdict shows it only once. */
+/** Reports why this node's disk takes no writes. If the store and the journal fail alike, reports that only once. */
 function refusals({ refusing: { store, others }, directory }: Facts): Finding[] {
   const found: Finding[] = [];
   for (const [what, why] of [["the store", store], ["this node's journal", others]] as const) {

@@ -19,7 +19,7 @@ for (const [codes, change] of CASES) {
   });
 }
 
-Deno.test("problems: if two of three replicas are down, a stand-in allows writes, but no reads", () => {
+Deno.test("problems: with two of three replicas down and a sloppy quorum, only reads are reported as failing", () => {
   const fourth = { ...MEMBERS[0]!, id: "4".repeat(32), address: "127.0.0.1:3004" };
   const ring = { ...RING, members: [...MEMBERS, fourth] };
   const reach = new Map([[MEMBERS[1]!.id, "down"], [MEMBERS[2]!.id, "down"], [fourth.id, "alive"]] as const);
@@ -38,7 +38,7 @@ Deno.test("problems: the suggested command to add a node uses a port that no mem
   }
 });
 
-Deno.test("problems: if a member already has this node's address, the first advice is to use another directory", () => {
+Deno.test("problems: if a member has this node's address, the first advice is to use another data directory", () => {
   const refusal = { by: "127.0.0.1:3002", code: "address-taken", message: "" };
   const [taken] = findProblems({ ...WELL, asks: { seeds: [], refusal } });
   assertEquals(taken?.help.map(({ command }) => command), [

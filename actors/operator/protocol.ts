@@ -39,7 +39,7 @@ export type ClusterState = {
   readonly cluster: string;
   readonly clusterId: string;
   readonly ring: { readonly epoch: number; readonly checksum: number };
-  /** N, R and W are lower than configured if members are too few. `sloppy`: whether stand-ins count for replicas. */
+  /** The effective N, R and W, lowered if the cluster is too small. `sloppy`: whether sloppy quorums are on. */
   readonly quorum: { readonly n: number; readonly r: number; readonly w: number; readonly sloppy: boolean };
   readonly underReplicated: boolean;
   readonly members: readonly MemberState[];
@@ -77,8 +77,9 @@ export type NodeStatus = {
   /** The HTTP address that other machines can use without encryption; null if there is none. */
   readonly openHttp: string | null;
   /**
-   * `serving`, or why the node does not serve normally: `draining`, `misplaced`, `joining`, `ring-changing`,
-   * `not-whole`, `moving`, `under-replicated`, `moved: …`, `full: …` or `poisoned: …`.
+   * `serving`, or a code for why the node does not serve normally: `draining`, `misplaced` (it belongs in another
+   * cluster), `joining`, `ring-changing`, `not-whole` (it may lack acknowledged writes), `moving`, `under-replicated`,
+   * `moved: …`, `full: …` or `poisoned: …` (a disk write or sync has failed).
    */
   readonly state: string;
   readonly cluster: string;
@@ -86,7 +87,7 @@ export type NodeStatus = {
   readonly members: number;
   readonly alive: number;
   readonly underReplicated: boolean;
-  /** Whether the node votes on the next ring. It does not if its journal may have lost an earlier vote. */
+  /** Whether the node may vote on ring changes. False if it may have forgotten an earlier vote through data loss. */
   readonly votes: boolean;
   readonly moves: MovesView | null;
   readonly coordinator: CoordinatorStatus;
@@ -105,7 +106,7 @@ export type NodeStatus = {
   readonly actors: readonly ActorStatus[];
 };
 
-/** `digest` is the root of the hash tree: equal contents have equal roots. Null while the tree is being built. */
+/** The state of a partition. `digest` is the root hash of its hash tree; null while the tree is being built. */
 export type PartitionState = PartitionHealth & {
   readonly keys: number | null;
   readonly digest: string | null;
@@ -132,7 +133,7 @@ export type Candidate = Planned & {
   readonly hash: string;
   readonly holdsData: boolean;
   readonly replaces?: NodeId;
-  /** Whether the node is the first in its own list of seeds. Absent if it does not look for its seeds. */
+  /** Whether the joining node is the first entry of its own seed list. Absent if it does not join through seeds. */
   readonly isFirst?: boolean;
 };
 
@@ -164,7 +165,7 @@ export type Preview = {
   /** How many bytes must be copied, approximately. */
   readonly bytes: number;
   readonly estimateMs: number;
-  /** For people: disadvantages of the change, such as too few replicas, and why the change is impossible now. */
+  /** Warnings for the user: drawbacks of the change, such as too few replicas, and anything that blocks it now. */
   readonly violations: readonly string[];
 } | Refusal;
 
@@ -186,7 +187,7 @@ export type MovesView = {
   readonly hintsLeft: number | null;
 };
 
-/** Answer to `admit`: the new ring (see `ring_codec.ts`), and the last round numbers of tombstone collection. */
+/** Answer to `admit`: the encoded new ring, and the cluster's progress in tombstone garbage collection. */
 export type AdmitOutcome =
   | { readonly ok: true; readonly ring: Uint8Array; readonly collection: Said }
   | Refusal;
@@ -208,7 +209,7 @@ export type OperatorProtocol = {
   leave: [Planned, ChangeOutcome];
   /** Removes a member that will not come back. `alive`: removes the member even if this node considers it alive. */
   forceRemove: [{ id: NodeId; alive?: boolean } & Planned, ChangeOutcome];
-  /** Cancels the membership change under way. Partitions that still have their old owners keep them. */
+  /** Cancels the running membership change. Partitions that have not moved yet stay with their old owners. */
   cancel: [Record<never, never>, ChangeOutcome];
   /** Lets members that were restored from a backup vote again: see `restore_votes.ts`. */
   restoreVotes: [Record<never, never>, VotesOutcome];
@@ -238,7 +239,7 @@ export const OPERATOR_MESSAGES = {
 export type OperatorActorProtocol = OperatorProtocol & ProtocolOf<typeof OPERATOR_MESSAGES> & {
   /** A vote on the next ring has blocked client writes for too long: end it. Sent only by this node. */
   inquire: [Record<never, never>, void];
-  /** A node of another cluster has connected to this node, which is alone: see `rejoin`. Sent only by this node. */
+  /** Tells this single-node cluster that a node of another cluster has connected to it. Sent only by this node. */
   contacted: [{ known: string }, void];
   /** Check whether this node's address still belongs to a member of another cluster. Sent by a timer. */
   lookAgain: [Record<never, never>, void];

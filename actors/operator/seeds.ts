@@ -57,7 +57,7 @@ export class Seeds {
         if (candidacy.isSeeking) await this.#findCluster();
       }
     } catch (error) {
-      // One of this node's own actors is restarting. The node will ask the seeds again.
+      // An `AskError` means that a local actor is restarting. Ignore it, because the seeds are asked again later.
       if (!(error instanceof AskError)) throw error;
     }
     const jitter = 0.5 + context.environment.random.next() / 2;
@@ -84,7 +84,7 @@ export class Seeds {
     }));
   }
 
-  /** Until this node has founded or joined a cluster, it refuses client writes, because only empty nodes can join. */
+  /** Tries to join or found a cluster. The node refuses client writes meanwhile, because only empty nodes can join. */
   async #findCluster(): Promise<void> {
     const { options: { member: { address }, seeds }, context: { log, environment }, candidacy } = this.self;
     const objections: Refused[] = [];
@@ -104,7 +104,7 @@ export class Seeds {
     } else log.warn("no seed admits this node, so it refuses writes", { address, seeds, why });
   }
 
-  /** Returns false if no seed admits this node. Then `objections` has their reasons. */
+  /** Joins a seed's cluster or founds a new one. Returns false if neither worked; `objections` then says why. */
   async #foundOrJoin(objections: Refused[]): Promise<boolean> {
     const { context, candidacy, options: { node, seeds, others, member } } = this.self;
     const store = context.ref<ReplicaStoreProtocol>("replica_store");
@@ -116,7 +116,7 @@ export class Seeds {
     };
     const isFirst = isSelf(0);
     candidacy.hasGivenWay = false;
-    // `claim` decides which of two nodes joins the other. It is null if this node holds data, and so cannot join.
+    // If two new nodes try to join each other, `claim` breaks the tie. A node with data cannot join, so it has none.
     candidacy.claim = holdsData ? null : { node, isFirst };
     let isFree = true;
     let haveAllAnswered = true;
@@ -155,7 +155,7 @@ export class Seeds {
   }
 }
 
-/** The value of `weightOf` for a seed's refusal that will not end by waiting. The node warns of it at once. */
+/** The highest rank of a seed's refusal: the refusal is permanent, so the node logs a warning at once. */
 const LASTING = 2;
 
 /** Ranks a seed's reason for not admitting this node. `status` shows only the reason with the highest rank. */

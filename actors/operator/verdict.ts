@@ -38,17 +38,17 @@ export type Problem = {
   readonly message: string;
   /** How long the problem has existed, as far as this process knows. */
   readonly forMs: number;
-  /** The best command first. */
+  /** Commands that help with the problem, the most useful one first. */
   readonly help: readonly Help[];
 };
 
-/** The problems begin with the worst one, which determines the severity. */
+/** A node's health: its problems, sorted worst first, and the severity of the worst problem. */
 export type Verdict = { readonly severity: Severity; readonly problems: readonly Problem[] };
 
-/** A problem found at one moment. If it is normal for a short time, it is reported only after `graceMs`. */
+/** A problem that one health check has found. With `graceMs`, it is reported only once it has lasted that long. */
 export type Finding = Omit<Problem, "forMs"> & { readonly graceMs?: number };
 
-/** Remembers since when each problem exists, and leaves out problems that are normal for a short time. */
+/** Tracks how long each problem has lasted, and hides a problem until its grace period has passed. */
 export class Memory {
   readonly #since = new Map<string, number>();
 
@@ -67,7 +67,7 @@ export class Memory {
   }
 }
 
-/** Returns the problems in the same order, but first those that make requests fail. */
+/** Moves the problems that make requests fail to the front. Otherwise keeps the order. */
 export function worstFirst<P extends Pick<Problem, "severity">>(problems: readonly P[]): P[] {
   return problems.toSorted((a, b) => Number(b.severity === "failing") - Number(a.severity === "failing"));
 }

@@ -71,7 +71,7 @@ export interface AntiEntropyOptions {
 
 /** The pause between two rounds of anti-entropy. It varies at random by up to a quarter. */
 const ROUND_MS = 2_000;
-/** If clients keep writing to a partition, its owners repair their differences only once in this time. */
+/** Under continuous writes replicas always differ a little. So a busy partition is repaired only at this interval. */
 const BUSY_MS = 20_000;
 
 export function antiEntropy(options: AntiEntropyOptions): ActorSpec<AntiEntropyProtocol> {
@@ -103,7 +103,7 @@ class AntiEntropy {
   /** For each pair of a partition and another owner: this node's digest in the last round, if that owner answered. */
   readonly #lastDigests = new Map<string, Uint8Array>();
   #ring: Ring | null = null;
-  /** One list for each partition that this node shares in `#ring`. The list has one entry for each other owner. */
+  /** The comparisons to make under `#ring`: for each partition of this node, one entry per other owner. */
   #shared: readonly (readonly Pair[])[] = [];
   readonly #counts = { exchanges: 0, failures: 0, keysRepaired: 0, bytesExchanged: 0 };
 

@@ -74,9 +74,9 @@ export class Budget {
   }
 
   /**
-   * Returns the object with which compaction asks for permission to transfer bytes. The first `trySpend` adds a request
-   * to the queue, and later calls return true once this request is served. Compaction does not wait for a promise,
-   * because it must continue without permission if it falls too far behind.
+   * Returns a non-blocking rate limiter for compaction. The first `trySpend` queues a request for bytes, and a later
+   * call returns true once the request is granted. Compaction polls instead of awaiting a promise, so that it can go
+   * ahead without permission if it falls too far behind.
    */
   asker(): { trySpend(sizeBytes: number): boolean } {
     let isWaiting = false;

@@ -74,7 +74,7 @@ Deno.test("budget: requests are granted in order, even if one of them uses up th
   assertEquals(order, [0, 1, 2, 3]);
 });
 
-Deno.test("budget: `trySpend` fails if too much was spent just now, during a pause, and while other requests wait", () => {
+Deno.test("budget: `trySpend` fails if the rate limit is used up, if background work is paused, or if other requests wait", () => {
   const clock = new FakeClock();
   const budget = new Budget(clock);
   assert(budget.trySpend(SECOND));
@@ -99,7 +99,7 @@ Deno.test("budget: a caller that repeats its request waits in the queue only onc
   assertEquals([compaction.trySpend(1), budget.status().spentBytes], [true, SECOND + 1]);
 });
 
-Deno.test("budget: requests that it can afford are granted at once, and all others when the budget is closed", async () => {
+Deno.test("budget: requests within the rate limit are granted at once, and close() releases all waiting requests", async () => {
   const clock = new FakeClock();
   const budget = new Budget(clock);
   let gone = 0;

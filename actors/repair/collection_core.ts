@@ -1,4 +1,4 @@
-/** The messages and pure decisions of the tombstone collection (`collector.ts`). `epoch` is the number of a round. */
+/** Messages and pure decisions of tombstone garbage collection (`collector.ts`). `epoch` numbers its runs. */
 
 import type { NodeId } from "../objects/ids.ts";
 import type { Said } from "../replica_store/collection.ts";
@@ -22,7 +22,10 @@ const report = record({
 });
 export type Report = Shaped<typeof report>;
 
-/** A step of a round of tombstone collection. A member refuses it if its ring or its store's id has changed. */
+/**
+ * A request to take one step of tombstone collection. A member refuses it if its ring has changed since the collection
+ * began, or if its store has restarted or lost data (`life` differs).
+ */
 const step = { body: record({ epoch: integer(1), ring: integer(1), life }), reply: record({ ok: flag }) };
 export type Step = Shaped<typeof step.body>;
 
@@ -38,7 +41,7 @@ export type CollectionStatus = Said & {
 
 export const COLLECTOR_MESSAGES = {
   list: { body: record({ ring: integer(1) }), reply: report },
-  /** From now on, mark all objects that this node reads or creates with the number of this round of collection. */
+  /** Starts tombstone collection round `epoch`. The node tags all objects that it reads or creates with this number. */
   announce: step,
   /** From now on, let the hint store refuse objects from before this round of tombstone collection. */
   close: step,
@@ -64,7 +67,7 @@ export function nextEpoch(reports: Iterable<Report>): number {
   return 1 + Math.max(0, ...Array.from(reports, ({ announced }) => announced));
 }
 
-/** A test can replace these decisions and times to plant a bug, or to wait less. */
+/** The decisions and delays of tombstone collection. Tests replace them to inject a bug or to run faster. */
 export const COLLECTOR_CORE = {
   /** The pause between two rounds of tombstone collection. It varies at random by up to a quarter. */
   everyMs: 60_000,

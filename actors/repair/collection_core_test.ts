@@ -54,6 +54,6 @@ Deno.test("tombstone collection: a tombstone is removed only if all owners of it
   assertEquals(agreed(keys, [said(null, a)]), [{ key: keys[1]!, hash: a }], "an only owner");
 });
 
-Deno.test("tombstone collection: it waits long enough for every earlier request and its retry to end", () => {
+Deno.test("tombstone collection: it waits at least twice the longest request deadline, to outlast any retry", () => {
   assert(waitMs >= 2 * LIMITS.deadlineMs);
 });

@@ -68,7 +68,7 @@ const MOST_LISTED = 16_384;
 export function collector(options: CollectorOptions): ActorSpec<CollectorProtocol> {
   return {
     name: "collector",
-    // With this option, an unanswered request to another actor fails only the waiting handler, not the whole collector.
+    // In a reentrant actor, a request that times out fails only the handler that sent it. The actor keeps running.
     reentrant: true,
     start(context) {
       const { core, collection } = options;
@@ -91,7 +91,7 @@ export function collector(options: CollectorOptions): ActorSpec<CollectorProtoco
 class Ended extends Error {}
 
 class Collector {
-  /** Maps each partition to the keys that the last round of tombstone collection has listed. */
+  /** For each partition: the keys that the latest tombstone collection has selected for cleanup. */
   #listed = new Map<number, readonly RemovableKey[]>();
   #says = "";
   #waitedFor: readonly NodeId[] = [];

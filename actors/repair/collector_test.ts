@@ -224,7 +224,7 @@ Deno.test("tombstone collector: a member does not list its tombstones if its rin
   await stop();
 });
 
-Deno.test("tombstone collector: every member reports who leads the collection, and the leader reports which members it waits for", async () => {
+Deno.test("tombstone collector: every member's status names the leader, and the leader's status names the members that it waits for", async () => {
   const { world, first, second, last, pass, stop } = await begin();
   last.isWell = false;
   await pass(2 * LOOK_MS);

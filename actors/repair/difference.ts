@@ -6,7 +6,7 @@ import type { Cut } from "./digest.ts";
 export interface Difference {
   readonly after: Cut;
   readonly upTo: Cut;
-  /** Whether the range may be equal after all, because one replica did not know the digests of its parts. */
+  /** True if a replica had no digest for the range. The range then counts as different, but may in fact be equal. */
   readonly isUnknown?: boolean;
 }
 
@@ -70,7 +70,7 @@ export function keyDifferences(
   return { differing, next };
 }
 
-/** Returns the key that comes first. Null is the end of the range. */
+/** Returns the smaller of two keys. Null stands for the end of the range, and is greater than every key. */
 function earlier(a: Uint8Array | null, b: Uint8Array | null): Uint8Array | null {
   if (a === null || b === null) return a ?? b;
   return compareBytes(a, b) <= 0 ? a : b;

@@ -38,7 +38,7 @@ export function isSameDigest(a: Digest, b: Digest): boolean {
 
 type Writable = { -readonly [Field in keyof Digest]: Digest[Field] };
 
-/** Adds hashes to a digest. To remove them, pass negative numbers. The sums are signed, which is faster. */
+/** Adds hashes to a digest; negative numbers subtract them. The sums wrap as signed 32-bit integers, for speed. */
 export function add(sum: Writable, keys: number, low: number, high: number): void {
   sum.keys += keys;
   sum.low = (sum.low + low) | 0;

@@ -42,7 +42,7 @@ export interface Side {
   ): Promise<Reply<TreeProtocol, K>>;
 }
 
-/** The replica store of a node; null for this node. */
+/** Returns a reference to the replica store of `node`, or to the local store if `node` is null. */
 export function storeOf(
   context: Pick<ActorContext<Protocol>, "ref">,
   node: NodeId | null,
@@ -129,7 +129,7 @@ export interface Outcome {
 const ASK = { timeoutMs: 5_000 };
 const BUSY_MS = 10;
 const BATCH_KEYS = 250;
-/** In the budget, reading one leaf of the hash tree from the disks of both owners counts as this many bytes. */
+/** The bytes that the background I/O budget is charged when both replicas read one hash tree leaf from disk. */
 const LEAF_BYTES = 16 * 1024;
 
 /** Finds and repairs the differences between two replicas. The promise is never rejected. */
@@ -185,12 +185,12 @@ class Exchange {
   /** Divides a range of keys, and returns the parts that differ. If it cannot be divided, repairs its keys instead. */
   async #divide(whole: Difference): Promise<readonly Difference[]> {
     const { after, upTo, isUnknown } = whole;
-    // The other tree lacks some cuts of this range. It may still know the digest of the range as a whole.
+    // The other replica had no digests for the parts of this range. Compare the whole range, which may be equal.
     if (isUnknown && (await this.#compare(await this.#pieces(whole, 1))).length === 0) return [];
     const pieces = await this.#pieces(whole, this.options.fanOut ?? 16);
     if (pieces.digests.length > 1) {
       const found = await this.#compare(pieces);
-      // If the result is the whole range again, the two trees cannot divide it: their leaves end at different keys.
+      // If the whole range comes back as different, splitting made no progress. Then compare the keys one by one.
       const [only] = found;
       if (only === undefined || !isSameCut(only.after, after) || !isSameCut(only.upTo, upTo)) return found;
     }
@@ -293,7 +293,7 @@ class Exchange {
     }
   }
 
-  /** Takes from the budget the bytes that were transferred since the last call, and `moreBytes`. */
+  /** Charges the background I/O budget for the bytes transferred since the last call, plus `moreBytes`. */
   async #pay(moreBytes = 0): Promise<void> {
     const owed = this.bytes - this.#paid + moreBytes;
     this.#paid = this.bytes;

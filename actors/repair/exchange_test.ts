@@ -131,7 +131,7 @@ Deno.test("anti-entropy: one differing key among 20,000 is found with few messag
   assert(read < 400 && bytes < 10_000, `${read} records, ${bytes} bytes`);
 });
 
-Deno.test("anti-entropy: if the leaves of two trees end at different keys, equal ranges are still not listed", async () => {
+Deno.test("anti-entropy: even if two hash trees have different leaf boundaries, the keys of equal ranges are not transferred", async () => {
   const [mine, theirs] = [await TestSide.open(), await TestSide.open()];
   const keys = Array.from({ length: 20_000 }, (_, n) => keyOf(100_000 + n));
   const object = objectOf(30, 1);
@@ -276,7 +276,7 @@ Deno.test("anti-entropy: a one-way exchange fetches what this replica lacks, and
   assertEquals(await contents(theirs), before);
 });
 
-Deno.test("anti-entropy: fetching everything moves each object once, and keeps the versions of this replica", async () => {
+Deno.test("anti-entropy: a full fetch of a partition transfers each object once, and keeps the receiver's own versions", async () => {
   const theirsOnly = Array.from({ length: 700 }, (_, key) => ({ key, at: "theirs", n: 0 }));
   const [mine, theirs] = await sidesOf([...theirsOnly, { key: 90, at: "mine", n: 0 }]);
   const [twin, own] = [await TestSide.open(), mine.read(P, keyOf(90))!];
@@ -292,7 +292,7 @@ Deno.test("anti-entropy: fetching everything moves each object once, and keeps t
   assertEquals(bytes, storedBytes + 700 * HASH_BYTES);
 });
 
-Deno.test("anti-entropy: fetching everything also works if the other owner runs a release that sends only keys", async () => {
+Deno.test("anti-entropy: a full fetch of a partition also works with an older release that lists keys without their objects", async () => {
   const [mine, theirs] = await sidesOf(differing.filter(({ at }) => at === "theirs"));
   const older: Side = { ask: (kind, body) => theirs.ask(kind, { ...body, withObjects: false }) };
   assert((await meet(mine, older, { isOneWay: true, fetchesAll: true })).ok);

@@ -49,11 +49,11 @@ import {
 
 /** Average number of keys in a leaf when the tree has just been built: a power of two, the same in all replicas. */
 export const LEAF_KEYS = 32;
-/** A leaf with at least this many keys is divided, if it contains a key after which a leaf can end. */
+/** A leaf is split when it reaches this many keys, provided that one of its keys qualifies as a leaf boundary. */
 const MOST_KEYS = 8 * LEAF_KEYS;
 const CUT_SEED = 0x27d4_eb2f;
 
-/** Whether a leaf ends after this key. The result is the same in every tree, because only the key decides. */
+/** Whether this key qualifies as a leaf boundary. Only the key's hash decides, so all replicas agree. */
 export function isCut(key: Uint8Array, leafKeys: number = LEAF_KEYS): boolean {
   return (murmur3(key, CUT_SEED) & (leafKeys - 1)) === 0;
 }
@@ -66,7 +66,7 @@ interface Leaf {
   low: number;
   high: number;
   isKnown: boolean;
-  /** Whether the leaf may contain a key after which it can be divided: see {@link isCut}. */
+  /** Whether the leaf may contain a key that qualifies as a boundary ({@link isCut}), so that it can be split there. */
   hasCut: boolean;
   /** Whether the leaf has become too large, and must be divided when its keys are read from the store again. */
   isDivided: boolean;
@@ -76,7 +76,7 @@ export class HashTree {
   readonly #leaves: Leaf[];
   /** The number of leaves whose keys must still be read from the store, to learn their digest or to divide them. */
   #unsettled: number;
-  /** The greatest key that was ever added to a leaf. It is a copy, which the next greatest key may overwrite. */
+  /** A copy of the greatest key that was ever added to the tree. The buffer is reused when a greater key arrives. */
   #greatest = new Uint8Array(0);
 
   /** @param isEmpty whether the partition is empty; otherwise all its keys must be read before the tree is known */
@@ -118,7 +118,7 @@ export class HashTree {
     if (this.#isToDivide(leaf)) this.#set(leaf, true, true);
   }
 
-  /** Remembers a key if it is greater than all earlier ones. Returns whether it is. */
+  /** Updates the greatest key seen so far. Returns true if `key` is the new greatest key. */
   #raise(key: Uint8Array): boolean {
     if (compareBytes(key, this.#greatest) <= 0) return false;
     if (key.length !== this.#greatest.length) this.#greatest = new Uint8Array(key.length);
@@ -132,8 +132,8 @@ export class HashTree {
   }
 
   /**
-   * Returns where the first leaf begins whose keys must be read from the store, and its number of keys (null if
-   * unknown). Returns null if no keys must be read.
+   * Finds the first leaf whose keys must be read from the store, to compute its digest or to split it. Returns the key
+   * after which the leaf begins, and the leaf's key count (null if unknown). Returns null if there is no such leaf.
    */
   survey(): { readonly after: Cut; readonly keys: number | null } | null {
     if (this.#unsettled === 0) return null;
@@ -143,9 +143,9 @@ export class HashTree {
   }
 
   /**
-   * Updates the tree with all keys that follow `after` in the store, in order, up to the last of the `entries`. The key
-   * `after` must be the last one of a leaf. If `isEnd` is true, no more keys follow. Corrects the digests that were
-   * wrong, and returns how many it corrected.
+   * Rebuilds leaves from a page of keys that was read from the store. `entries` are consecutive keys in order, and
+   * start right after the key `after`, which must be a leaf boundary. `isEnd` means that this is the last page. Returns
+   * the number of leaves whose digest was wrong and is now corrected.
    */
   learn(after: Cut, entries: readonly HashedKey[], isEnd: boolean): number {
     if (entries.length > 0) this.#raise(entries.at(-1)!.key);
@@ -172,8 +172,8 @@ export class HashTree {
       else open.upTo = leaf.upTo;
       this.#replace(index, leaves, !isClosed && leaf.upTo !== null);
       if (leaf.upTo === null) return wrong;
-      // The key that marked the end of this leaf may have been removed. Then the keys after `cut`, the last boundary
-      // that still exists, have moved to the next leaf. So continue with these keys.
+      // If the leaf's boundary key was deleted, the keys at its end now belong to the next leaf. So continue from
+      // `cut`, the last boundary that still exists.
       at = cut;
       rest = rest.slice(inside.length - open.keys);
     }
@@ -186,7 +186,7 @@ export class HashTree {
     if (leaves.at(-1)!.keys === 0) leaves.pop();
     else leaves.at(-1)!.upTo = inside.at(-1)!.key.slice();
     const rest: Leaf = { ...this.#leaves[index]! };
-    // If more keys were read than the whole leaf should have, its digest is wrong, and the remaining keys must be read.
+    // If part of the leaf has more keys than were recorded for all of it, its digest was wrong. Mark the rest unknown.
     rest.isKnown &&= found.keys <= rest.keys;
     if (rest.isKnown) add(rest, -found.keys, -found.low, -found.high);
     this.#replace(index, [...leaves, rest]);
@@ -197,15 +197,18 @@ export class HashTree {
     return this.#sum(0, this.#leaves.length);
   }
 
-  /** The digest of each key range between two `cuts`; null if it is unknown, or if no leaf here ends at a cut. */
+  /**
+   * Returns the digest of each range between adjacent boundaries in `cuts`. A digest is null if it is not computed yet,
+   * or if the range does not begin and end at leaf boundaries of this tree.
+   */
   digests(cuts: readonly Cut[]): (Digest | null)[] {
     return cuts.slice(1).map((upTo, i) => this.#sum(this.#beginningAt(cuts[i]!), this.#endingAt(upTo)));
   }
 
   /**
-   * Divides a range into at most `most` pieces with about the same number of leaves. Returns their boundaries (`cuts`)
-   * and digests; null if unknown. If the range does not begin and end with leaves of this tree, it stays one piece with
-   * an unknown digest.
+   * Splits a key range into at most `most` pieces with about the same number of leaves. Returns the boundaries (`cuts`)
+   * and the digests of the pieces; a digest is null if unknown. A range that is not aligned with this tree's leaf
+   * boundaries is returned as one piece with a null digest.
    */
   pieces(after: Cut, upTo: Cut, most: number): { cuts: Cut[]; digests: (Digest | null)[] } {
     const from = this.#beginningAt(after);
@@ -222,7 +225,7 @@ export class HashTree {
     return { cuts, digests };
   }
 
-  /** The digest of the leaves `from` to `to` - 1. Null if it is unknown, or if an index is infinite (no such leaf). */
+  /** Sums the digests of the leaves `from` to `to` - 1. Null if a digest is unknown or an index is Infinity. */
   #sum(from: number, to: number): Digest | null {
     if (from === Infinity || to === Infinity) return null;
     const sum = { ...EMPTY_DIGEST };

@@ -256,7 +256,7 @@ Deno.test("hash tree: a new key requires a scan of the store only if it divides 
   assertEquals([tree.leaves, tree.isSettled], [1, true]);
 });
 
-Deno.test("hash tree: ascending keys form all their leaves without a scan of the store", () => {
+Deno.test("hash tree: keys inserted in ascending order are split into leaves without a scan of the store", () => {
   const tree = new HashTree(true, FEW, 1);
   const buffer = new Uint8Array(2); // the caller may use the bytes of a key again
   for (const { key, hash } of LEAVES.flat()) {
@@ -267,7 +267,7 @@ Deno.test("hash tree: ascending keys form all their leaves without a scan of the
   assertEquals(tree.pieces(null, null, 100), tenLeavesTree().pieces(null, null, 100));
 });
 
-Deno.test("hash tree: a leaf that can be divided is divided only when it has too many keys", () => {
+Deno.test("hash tree: a leaf is not split before it exceeds its maximum number of keys", () => {
   const all = LEAVES.flat();
   const tree = new HashTree(true, FEW, all.length);
   const [first, ...others] = all;
@@ -294,7 +294,7 @@ Deno.test("hash tree: a leaf with too many keys is split only if it contains a k
   assert(!tree.isSettled);
 });
 
-Deno.test("hash tree: if the hash of a key is doubtful, only the keys of its leaf are read again", () => {
+Deno.test("hash tree: if a key's hash is invalidated, only the keys of its leaf are read again", () => {
   const tree = tenLeavesTree();
   tree.doubt(SECOND[0]!.key);
   assertEquals([tree.digest(), tree.survey()], [null, { after: endOf(FIRST), keys: null }]);
@@ -348,7 +348,7 @@ Deno.test("hash tree: while a leaf is being divided, the hash of the whole tree 
   assertEquals([tree.leaves, tree.isSettled, tree.digest()], [11, true, digestOf(...LEAVES)]);
 });
 
-Deno.test("hash tree: if two leaves are joined and one of them had to be read again, the joined leaf is read again", () => {
+Deno.test("hash tree: if a leaf that needs a rescan is merged with its neighbour, the merged leaf needs a rescan, too", () => {
   const cases: [begin: (tree: HashTree) => void, lost: readonly HashedKey[]][] = [
     [(tree) => merge(tree, FIRST), SECOND],
     [(tree) => merge(tree, SECOND), FIRST],
@@ -396,7 +396,7 @@ Deno.test("hash tree: a wrong hash of a leaf is found and corrected, even if the
   }
 });
 
-Deno.test("hash tree: keys from the store are compared only with leaves whose keys were all read", () => {
+Deno.test("hash tree: a scan verifies a leaf's hash only if it has covered the leaf's whole key range", () => {
   const rotten = (leaf: readonly HashedKey[]) => leaf.map(({ key }) => ({ key, hash: { low: 1, high: 1 } }));
   const [first, second, last] = [rotten(FIRST), rotten(SECOND), rotten(LEAVES.at(-1)!)];
   const wrong = (after: Cut, entries: readonly HashedKey[], isEnd = false) =>

@@ -52,7 +52,7 @@ export function mover(options: MoverOptions): ActorSpec<MoverProtocol> {
       const work = async () => {
         isMoving = await drive(context, options, votes);
       };
-      // The pause is random, so that two members that both propose steps do not compete in every vote.
+      // Randomise the pause, so that two members that propose ring changes at the same time do not keep colliding.
       const pauseMs = () => isMoving ? DRIVE_MS * (0.5 + context.environment.random.next()) : IDLE_MS;
       return { drive: periodic(context, "drive", work, pauseMs, 0) };
     },
@@ -84,7 +84,7 @@ async function drive(
   return true;
 }
 
-/** Whether a leaving node (null for this node) has handed over its data, and knows the ring of epoch `since`. */
+/** Whether a leaving node has handed over all data and hints, and knows ring version `since`. Null: this node. */
 export async function holdsNothing(
   refs: Pick<Context, "ref">,
   node: NodeId | null,

@@ -120,7 +120,7 @@ class Refill {
 
   /** Fetches everything that an owner has in a partition. Returns false if data is still missing. */
   async #fetch(owner: NodeId, epoch: number, { partition, since }: Loss, source: Source): Promise<boolean> {
-    // An owner that does not know the new ring may still accept writes that it does not send to the new owners.
+    // Wait until the source knows the new ring. Until then it may accept writes without sending them to the new owners.
     if (source.epoch < since) return false;
     if (source.same.has(partition)) return true;
     // Compare again, because this node may just have fetched the same data from another owner.
@@ -141,8 +141,9 @@ class Refill {
 }
 
 /**
- * Decides what happens to an outdated copy. `standings`: the reports of the other owners; undefined if an owner did not
- * answer. `sealed`: the last round of tombstone collection at this node.
+ * Decides whether to merge an outdated copy of a partition with the other copies, to drop and refetch it, or to wait.
+ * `standings` has each other owner's report on its own data; undefined if the owner did not answer. `sealed` is the
+ * number of this node's last tombstone collection round.
  */
 export function fateOf(
   partition: number,
@@ -151,16 +152,16 @@ export function fateOf(
 ): "wait" | "rebuild" | "merge" {
   const known = standings.filter((one) => one !== undefined);
   if (known.length < standings.length) return "wait";
-  // Keep the copy if there is no other one, or if no tombstone was ever removed: then it cannot undo a delete.
+  // Keep the copy if it is the only one. Also keep it if no tombstone was ever collected: no delete can be undone.
   if (known.length === 0 || Math.max(sealed, ...known.map((one) => one.sealed)) === 0) return "merge";
   const isLossy = known.some(({ isSerious, incomplete }) => isSerious && incomplete.includes(partition));
   return isLossy ? "merge" : "rebuild";
 }
 
 /**
- * Asks the other owners about each partition whose copy may be outdated, and decides what happens to the copy. If all
- * of them answer, the store also rewrites its damaged files. This can mark more partitions as outdated. Those
- * partitions accept no writes until a later call of this function has decided whether to merge or drop their copies.
+ * Decides for each possibly outdated partition whether to merge or drop the local copy, after asking the other owners.
+ * If all owners answer, also tells the store to rewrite its damaged files. The rewrite can mark more partitions as
+ * outdated. Those refuse writes until the next call of this function decides on them.
  */
 export async function resolveOutdated(
   context: Pick<ActorContext<Protocol>, "ref">,

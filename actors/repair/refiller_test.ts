@@ -170,7 +170,7 @@ Deno.test("refiller: a copy of a partition that may be outdated is dropped, and 
   await stop();
 });
 
-Deno.test("refiller: a partition is complete only when data was fetched from each owner that has other data", async () => {
+Deno.test("refiller: a lost partition counts as restored only after a fetch from every owner whose copy differs", async () => {
   const { world, refilled, fetched, describe, pass, stop } = await begin({
     lost: [0],
     keys: 10,

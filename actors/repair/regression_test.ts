@@ -12,7 +12,7 @@ Deno.test("refiller: an outdated copy of a partition is neither dropped nor merg
   assertEquals(fateOf(7, [undefined], 5), "wait");
 });
 
-Deno.test("refiller: an outdated copy of a partition is fetched again if any owner has removed tombstones", () => {
+Deno.test("refiller: an outdated partition is dropped and refetched if any owner has purged tombstones", () => {
   assertEquals(fateOf(7, [WELL, WELL], 0), "rebuild");
   assertEquals(fateOf(7, [{ ...WELL, sealed: 0 }], 1), "rebuild");
   assertEquals(fateOf(7, [{ ...WELL, sealed: 0 }, { ...WELL, sealed: 0 }], 0), "merge");
@@ -68,7 +68,7 @@ Deno.test("refiller: an outdated copy is dropped or merged as soon as the other 
   assertEquals(all.told, [dropped(0), dropped(1), merged]);
 });
 
-Deno.test("refiller: damaged files are rebuilt once all other owners have answered", async () => {
+Deno.test("refiller: damaged files are rebuilt only after the other owners have all answered", async () => {
   const found = { damaged: [0, 1] };
   assertEquals((await resolved(found, { [A]: WELL, [B]: WELL })).told, []);
   assertEquals((await resolved(found, { [A]: WELL, [B]: WELL, [C]: WELL })).told, [["mend", {}]]);

@@ -17,8 +17,9 @@
 import type { NodeId } from "../objects/ids.ts";
 
 /**
- * The last rounds of tombstone collection that a node has announced, closed and sealed. Its hint store refuses objects
- * from before the closed round, and its replica store refuses objects from before the sealed round.
+ * A node's progress in tombstone collection, which runs in numbered rounds. Each field is the last round in which the
+ * node took one step. `announced`: it tags outgoing objects with this number. `closed`: its hint store refuses objects
+ * with a lower number. `sealed`: its replica store refuses them, too.
  */
 export type Epochs = {
   readonly announced: number;
@@ -32,7 +33,10 @@ export interface Said extends Epochs {
   readonly isSure: boolean;
 }
 
-/** Whether a node knows the latest tombstone collection round. A `new` member or a `doubted` one may not know it. */
+/**
+ * Whether a node is sure to know the latest tombstone collection round. It is not sure if it has just joined (`new`),
+ * or if it may have been started from an old backup (`doubted`).
+ */
 export type Trust = "sure" | "new" | "doubted";
 
 export interface CollectionOptions {
@@ -46,7 +50,10 @@ export interface CollectionOptions {
 /** The round numbers in a cluster that has never collected a tombstone. */
 export const NO_EPOCHS: Epochs = { announced: 0, closed: 0, sealed: 0 };
 
-/** Whether an object may bring back a deleted value: it was read in a tombstone collection round before `sealed`. */
+/**
+ * Whether an incoming object is too old to accept, because it could bring back a deleted value. `stamp` is the
+ * tombstone collection round in which the object was read. `sealed` is the oldest round that the store still accepts.
+ */
 export function isStale(stamp: number, sealed: number): boolean {
   return stamp < sealed;
 }
@@ -79,7 +86,7 @@ export class Collection {
     return this.#trust === "sure" || this.options.members().every((id) => id === this.options.node);
   }
 
-  /** Whether this node may accept objects from other nodes at all. */
+  /** Whether this node may accept objects from other nodes. False while it may be running on an old backup. */
   get mayTake(): boolean {
     return this.#trust === "new" || this.isSure;
   }
@@ -88,7 +95,7 @@ export class Collection {
     return { ...this.#epochs, isSure: this.isSure };
   }
 
-  /** Announces a round of tombstone collection. Returns false for an old round, or if this node may have missed one. */
+  /** Starts tombstone collection round `epoch`. False if the round is old, or if this node's state may be outdated. */
   announce(epoch: number): Promise<boolean> {
     return this.#advance(this.isSure && epoch > this.announced, { announced: epoch });
   }
@@ -104,9 +111,9 @@ export class Collection {
   }
 
   /**
-   * Raises this node's round numbers of tombstone collection if a member reports higher ones. A round moves on to its
-   * next step (announced, closed, sealed) only after all members have taken the previous one. So a node that missed a
-   * step was not a member then, or has lost its state since. Either way, it holds no objects from before the round.
+   * Catches up with the progress of tombstone collection that another member reports. Skipping steps is safe: a step
+   * begins only after all members have finished the previous one. So if this node is behind, it joined later or has
+   * lost its state. In both cases it holds no objects from before the reported round.
    */
   hear(from: NodeId, said: Said): void {
     if (this.#trust !== "sure") this.#learn(from, said);
@@ -115,7 +122,7 @@ export class Collection {
     this.#adopt({ announced: Math.max(closed, sealed), closed: sealed, sealed });
   }
 
-  /** Sets this node's round numbers to those of the member that has admitted it to the cluster. */
+  /** Copies the progress of tombstone collection from the member that has admitted this node to the cluster. */
   learnFrom(said: Said): void {
     if (this.#trust === "sure" || !said.isSure) return;
     this.#becomeSure([said]);
@@ -134,7 +141,10 @@ export class Collection {
     this.#heard.clear();
   }
 
-  /** Adopts the others' tombstone collection rounds, once all of them or one that is up to date have reported. */
+  /**
+   * Records a member's report on the progress of tombstone collection. This node adopts the highest reported round
+   * numbers as soon as one up-to-date member has reported, or else when all other members have.
+   */
   #learn(from: NodeId, said: Said): void {
     this.#heard.set(from, said);
     const others = this.options.members().filter((id) => id !== this.options.node);
@@ -149,7 +159,7 @@ export class Collection {
     this.#adopt({ announced: Math.max(0, ...reports.map((one) => one.announced)), closed: sealed, sealed });
   }
 
-  /** Raises this node's round numbers. Higher numbers are always safe, so they are used even before they are saved. */
+  /** Raises this node's tombstone collection round numbers at once, and saves them in the background. */
   #adopt(epochs: Epochs): void {
     this.#raise(epochs);
     this.options.save(this.said()).catch(() => {}); // if this fails, members report them again after a restart

@@ -43,7 +43,7 @@ function write(text: string | null, id: string, dot: { actor: string; counter: n
   return { context: [], value, crc32c: sum, requestId: id.repeat(16), wallMs: 1, dot };
 }
 
-Deno.test("tombstone collection: a round of collection takes effect only when it is saved on the disk, and begins only once", async () => {
+Deno.test("tombstone collection: a node starts a numbered collection run only after saving its number, and never starts it twice", async () => {
   const saved: Said[] = [];
   const one = collectionOf("sure", NO_EPOCHS, saved);
   const announcing = one.announce(4);
@@ -62,7 +62,7 @@ Deno.test("tombstone collection: a round of collection that cannot be saved on t
   assertEquals([await one.announce(1), one.announced], [false, 0]);
 });
 
-Deno.test("tombstone collection: a node that may have forgotten collections stores no objects until others have told it about them", () => {
+Deno.test("tombstone collection: a node that may have lost its record of past collections refuses objects until other members send theirs", () => {
   const said = { announced: 9, closed: 7, sealed: 6 };
   const one = collectionOf("doubted", { announced: 3, closed: 3, sealed: 3 });
   assertEquals([one.isSure, one.mayTake], [false, false]);
@@ -90,7 +90,7 @@ Deno.test("tombstone collection: a node that is the only member need not ask oth
   assertEquals([IDS.slice(0, 1), IDS.slice(1), IDS].map(isSureAmong), [true, false, false]);
 });
 
-Deno.test("tombstone collection: a node catches up with a round that other members have finished, but not with one that they only announce", () => {
+Deno.test("tombstone collection: a node adopts the number of a collection run that other members have finished, but not of a run that is only announced", () => {
   const saved: Said[] = [];
   const one = collectionOf("sure", { announced: 3, closed: 3, sealed: 3 }, saved);
   one.hear(IDS[1]!, { announced: 5, closed: 3, sealed: 3, isSure: true });
@@ -120,7 +120,7 @@ Deno.test("tombstone collection: a new node learns from the member that admits i
   assertEquals(one.sealed, 7, "a node that is sure ignores the report");
 });
 
-Deno.test("tombstone collection: after damage or a change of its cluster, a node ignores earlier reports of other members", () => {
+Deno.test("tombstone collection: after disk damage or a move to another cluster, a node forgets what members had reported about past collections", () => {
   for (const forget of ["doubt", "enter"] as const) {
     const one = collectionOf("doubted");
     one.hear(IDS[1]!, { ...NO_EPOCHS, isSure: false });
@@ -149,7 +149,7 @@ Deno.test("a late tombstone does not delete a new value of a key whose tombstone
   assertEquals(isDeleted(merge(reissued.object, tombstone)), true);
 });
 
-Deno.test("replica store: an object that is older than a completed tombstone collection is refused, however it arrives", async () => {
+Deno.test("replica store: both writes and anti-entropy refuse an object that was read before the last garbage collection of tombstones", async () => {
   const stage = await storeStage({ others: OTHERS, lossy: true });
   const { store, collection } = stage;
   for (const step of ["announce", "close", "seal"] as const) assert(await collection[step](2));
@@ -190,7 +190,7 @@ Deno.test("replica store: it reports that it is not healthy while its engine ref
   await stage.stop();
 });
 
-Deno.test("replica store: a copy that may be outdated is neither sent nor changed before the node has decided to drop or to keep it", async () => {
+Deno.test("replica store: a partition that may be outdated is neither served nor written until the node decides whether to refetch it", async () => {
   const open = async (isRebuilt: boolean) => {
     const stage = await storeStage({ others: OTHERS });
     await stage.write(objectOf("v"), 1);

@@ -13,7 +13,7 @@ import type { OpenSpan } from "../runtime/tracing.ts";
 import type { WriteAnswer } from "./protocol.ts";
 import type { EncodedObject, NodeId } from "../objects/ids.ts";
 
-/** The coordinator to answer when a write is durable, and its request number (`ticket`); 0 if it needs no answer. */
+/** A coordinator that waits for a write to become durable. `ticket` is its request number; 0 means "do not answer". */
 export interface Waiter {
   readonly ticket: number;
   readonly from: NodeId;
@@ -36,7 +36,7 @@ const IN_DOUBT: WriteAnswer = { ok: false, code: "unavailable", definite: false 
 export class CommitGroups {
   /** Whether the engine refuses all writes until the next start, because an earlier write or sync has failed. */
   isPoisoned = false;
-  /** The group of the record that was written last. Null if that group has already become durable or failed. */
+  /** The batch of writes that contains the latest record and still waits for its disk sync; null if none waits. */
   newest: CommitGroup | null = null;
   /** Whether a group of writes has failed, and no later group has become durable. */
   #isInDoubt = false;
@@ -63,8 +63,8 @@ export class CommitGroups {
   }
 
   /**
-   * Acknowledges a write whose record the engine already holds. The answer waits until the newest group is durable,
-   * because then this record is durable, too. If it returns false, the caller must write the record again.
+   * Acknowledges a repeated write without writing its record again. The answer is sent once all earlier writes are
+   * durable. Returns false if an earlier disk write has failed; the caller must then write the record again.
    */
   join(waiter: Waiter): boolean {
     if (this.#isInDoubt) return false;

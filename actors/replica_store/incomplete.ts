@@ -62,7 +62,7 @@ export class IncompletePartitions {
     return { ring: this.ring, losses };
   }
 
-  /** Whether `lossId` still names the partition's latest loss of data. If not, a refill must start again. */
+  /** Whether the partition has lost no more data since it got the id `lossId`. Otherwise it must be fetched again. */
   isLatest(partition: number, lossId: string): boolean {
     return this.#losses.get(partition)?.lossId === lossId;
   }
@@ -78,7 +78,7 @@ export class IncompletePartitions {
     for (const partition of partitions) if (this.#canRefill(partition)) this.#losses.set(partition, loss);
   }
 
-  /** Marks a partition as incomplete, also on disk. If it resolves to false, the caller must not delete any data. */
+  /** Marks a partition as incomplete, also on disk. False if saving fails; the caller must then keep all data. */
   async lose(partition: number): Promise<boolean> {
     if (!this.#canRefill(partition)) return true;
     this.lack([partition]);

@@ -67,7 +67,7 @@ function repairsNothingElse(newLossId: () => string): void {
   }));
 }
 
-Deno.test("incomplete partitions: recovering from one loss of data does not mark a later loss as recovered", () => {
+Deno.test("incomplete partitions: recovery from one data loss does not clear a second, later loss", () => {
   repairsNothingElse(counting());
 });
 
@@ -138,7 +138,7 @@ Deno.test("incomplete partitions: a partition that moves to this node is copied 
   );
 });
 
-Deno.test("incomplete partitions: an owner that copies its partition during a ring change still counts in reads, unless it has lost data", async () => {
+Deno.test("incomplete partitions: an owner that must sync a partition for a ring change still counts towards R, unless it has lost data", async () => {
   const state = incomplete(counting());
   const change = { since: 2, joining: null, leaving: null, gone: [], motions: [] };
   const moving = { ...ring, epoch: 2, change };
@@ -165,7 +165,7 @@ Deno.test("incomplete partitions: the store is told when the last incomplete par
   assertEquals(wholesAfter, [0, 1]);
 });
 
-Deno.test("incomplete partitions: a copy that has lost data does not count towards R, even while a ring change has it copied again", async () => {
+Deno.test("incomplete partitions: a replica that has lost data still does not count towards R when a ring change begins", async () => {
   const state = incomplete(counting());
   const has = () => [0, 1, 2].map((partition) => state.has(partition));
   await state.lose(0);

@@ -48,8 +48,8 @@ export class KeyIndex {
   }
 
   /**
-   * Updates the index after a write. `object` is the new object; null if it certainly has no tombstone, no expiry and
-   * no old metadata. `before` is the old record: null if there was none, undefined if it was damaged.
+   * Updates the index after a write. `object` is the decoded new object. The caller may pass null if the object has no
+   * tombstone, expiry time or old metadata. `before` is the old record: null if there was none, undefined if damaged.
    */
   onWrite(
     { partition, key }: { readonly partition: number; readonly key: Uint8Array },
@@ -67,7 +67,7 @@ export class KeyIndex {
     this.trees.forget(partition);
   }
 
-  /** Reads a partition again if it had more keys to clean up than fit in memory, and the known ones are all done. */
+  /** Rescans a partition for more keys to clean up, if its list of such keys had overflowed and is now empty. */
   surveyExhausted(): void {
     for (const known of [this.tombstones, this.histories]) {
       const partition = known.takeExhausted();
@@ -96,8 +96,8 @@ export class KeyIndex {
 }
 
 /**
- * Remembers the keys whose objects satisfy `isOne`. If a partition has too many of these keys, only some are
- * remembered. When all of them are cleaned up, the store reads the partition again to find the others.
+ * A bounded set of the keys that need cleanup, as selected by the predicate `isOne`. Keys that exceed the bound are
+ * left out. When the remembered keys of a partition are cleaned up, the store rescans it to find the rest.
  */
 export class KnownKeys {
   size = 0;
@@ -141,7 +141,7 @@ export class KnownKeys {
     this.#more.delete(partition);
   }
 
-  /** Returns a partition that had too many keys to remember, and whose remembered keys are all cleaned up; or null. */
+  /** Returns a partition to rescan, or null. Its list of keys to clean up had overflowed and is now empty. */
   takeExhausted(): number | null {
     if (this.size >= MOST) return null;
     for (const partition of this.#more) {

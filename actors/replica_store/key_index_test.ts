@@ -26,7 +26,7 @@ Deno.test("known keys: a deleted key is remembered once, and only until it has a
   assertEquals([tombstones.size, tombstones.partitions()], [0, []]);
 });
 
-Deno.test("known keys: at most 1,000 deleted keys are remembered per partition, and the others are found later", () => {
+Deno.test("known keys: at most 1,000 tombstones per partition are indexed; a later rescan finds the rest", () => {
   const tombstones = new KnownKeys(isDeleted);
   for (const partition of [3, 4]) {
     for (let n = 0; n < 1_100; n++) tombstones.note(partition, keyOf(n), DELETED);
@@ -46,7 +46,7 @@ Deno.test("known keys: after a partition was dropped, none of its deleted keys i
   assertEquals([tombstones.size, tombstones.partitions(), tombstones.takeExhausted()], [0, [], null]);
 });
 
-Deno.test("known keys: at most 65,536 deleted keys are remembered in all, and others only when there is room", () => {
+Deno.test("known keys: at most 65,536 tombstones are indexed in total; the rest wait until there is room", () => {
   const tombstones = new KnownKeys(isDeleted);
   tombstones.size = 65_535; // as if other partitions had this many keys
   for (const partition of [3, 4]) tombstones.note(partition, A, DELETED);

@@ -21,7 +21,7 @@ export type Merge = (
 ) => boolean | Promise<boolean>;
 
 export class Merger {
-  /** The group of writes that contains the last merged object. */
+  /** The batch of disk writes that contains the last merged object. More objects are accepted once it is durable. */
   #group: CommitGroup | null = null;
 
   constructor(

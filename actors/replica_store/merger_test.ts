@@ -26,7 +26,7 @@ Deno.test("refill: fetched data that the engine refuses can be sent again", asyn
   await stage.stop();
 });
 
-Deno.test("refill: fetched data is accepted only when the data before it is durable; clients do not wait", async () => {
+Deno.test("refill: a fetched batch is refused until the previous one is durable; reads are not blocked", async () => {
   const stage = await storeStage(LOSSY);
   const { store } = stage;
   const slow = Promise.withResolvers<void>();
@@ -41,7 +41,7 @@ Deno.test("refill: fetched data is accepted only when the data before it is dura
   await stage.stop();
 });
 
-Deno.test("refill: data that was fetched before a restart, a missed ring or new damage must be fetched again", async () => {
+Deno.test("refill: restoring a lost partition starts over after a restart, a missed ring update or new disk damage", async () => {
   const events = {
     life: (stage: StoreStage) => stage.crash(),
     ring: (stage: StoreStage) => stage.ring(3), // ring 2 is missed, and could have changed the owners

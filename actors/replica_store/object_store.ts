@@ -55,8 +55,8 @@ export class ObjectStore extends Records {
   }
 
   /**
-   * Takes a new actor id for version vectors if `seen` contains a version with the current id that this store never
-   * created. For example, the data directory may be an old backup. Returns whether a new id was taken.
+   * Gives the store a new actor id if the version vector `seen` has a higher counter for the current id than the store
+   * ever issued. Keeping the id could give two versions the same version id. Returns whether the id was changed.
    */
   renewIfAhead(seen: Clock): boolean {
     if (!this.dots.isAhead(seen)) return false;

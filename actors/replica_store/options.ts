@@ -38,7 +38,7 @@ export interface OpenedStore {
   readonly engine: Engine;
   /** Whether acknowledged writes may be missing, for example because a file was damaged. */
   readonly lossy: boolean;
-  /** Whether the loss may include old acknowledged writes, and not only the last ones before a crash. */
+  /** Whether acknowledged writes of any age may be missing, as opposed to only the last writes before a crash. */
   readonly isSerious: boolean;
   /** Partitions whose copies may be outdated (`outdated.ts`). */
   readonly outdated: readonly number[];

@@ -12,7 +12,7 @@ Deno.test("outdated copies: a change of the list of outdated copies takes effect
   assertEquals(saved, [[1, 2, 3], [1, 3]]);
 });
 
-Deno.test("outdated copies: a partition is added to the list even if this cannot be saved, and the caller is told", async () => {
+Deno.test("outdated copies: if saving the list fails, add() returns false but still marks the partition as outdated", async () => {
   const outdated = new OutdatedCopies([], () => Promise.reject(new Error("no disk")));
   assertEquals([await outdated.add([7]), outdated.has(7)], [false, true]);
 });

@@ -63,7 +63,7 @@ export class Ownership {
     return this.#owned[partition] === true;
   }
 
-  /** The epoch of the first known ring in which the partition has its current owners. */
+  /** The ring version (epoch) since which the partition has had its current owners, as far as this node knows. */
   since(partition: number): number {
     return this.#since[partition] ?? this.ring.epoch;
   }

@@ -32,7 +32,7 @@ Deno.test("ownership: a request with an older ring is refused if the partition's
   assertEquals([ownership.takeRing(ringOf(4, moved)), since()], [[], [3, 4, 4]]);
 });
 
-Deno.test("ownership: if a node has missed a ring, the owners of all partitions count as changed", () => {
+Deno.test("ownership: a node that missed a ring version assumes that all partitions changed owners", () => {
   const owners = [[0, 1]];
   const ownership = new Ownership(NODE, ringOf(3, owners));
   ownership.takeRing(ringOf(5, owners));

@@ -132,7 +132,7 @@ export class Partitions {
   }
 
   losses(): Losses {
-    // Report no damaged files while partitions move. Rewriting the files would delay the move.
+    // Hide damaged files during a membership change: reporting them starts a rewrite, which would delay the change.
     const mayMend = this.ownership.ring.change === null && !this.#isMending;
     const damaged = mayMend ? this.objects.engine.damaged?.() ?? [] : [];
     return { ...this.incomplete.list(), outdated: this.outdated.list(), damaged };
@@ -163,8 +163,9 @@ export class Partitions {
   }
 
   /**
-   * Drops the partitions that no longer belong to this node. All acknowledged writes have reached the new owners
-   * (`moves.ts`). Unacknowledged versions may be lost, so the store takes a new id for version vectors (actor id).
+   * Drops the partitions that no longer belong to this node. Their acknowledged writes have reached the new owners
+   * (`moves.ts`), but unacknowledged ones may be lost. The store must not claim to know lost versions, so it takes a
+   * new id for its entries in version vectors.
    */
   dropOthers(): void {
     const { engine, dots, log } = this.objects;
@@ -243,15 +244,16 @@ export class Partitions {
   }
 
   /**
-   * Called before the engine rewrites damaged files. Records of these partitions will be lost, and older ones may
-   * reappear, so the copies become incomplete and outdated. If it resolves to false, the engine must rewrite nothing.
+   * Called before the engine rewrites damaged files. The rewrite loses records of these partitions, and may bring back
+   * older ones. So this marks the partitions as incomplete and outdated. Resolves to false if the marks cannot be
+   * saved; the engine must then cancel the rewrite.
    */
   async #loseSome(partitions: readonly number[]): Promise<boolean> {
     const { ring } = this.ownership;
     this.objects.dots.renew();
     this.#onLoss();
     this.damaged++;
-    // Leave out partitions that have no other owner, because the copy of this node is the best one that exists.
+    // Skip partitions that have no other owner: there is no other copy from which they could be repaired.
     const shared = partitions.filter((partition) =>
       this.ownership.has(partition) && sourcesOf(ring, partition, this.options.node).length > 0
     );
@@ -290,7 +292,7 @@ export class Partitions {
     });
   }
 
-  /** Records a loss of data by changing a random id. Tombstone collection notices the change, and aborts its round. */
+  /** Changes the store's random id after a loss of data. A running tombstone collection sees the new id and aborts. */
   #onLoss(): void {
     this.#life = this.#newId();
     this.#isSerious = true;

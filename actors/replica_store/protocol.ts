@@ -37,7 +37,7 @@ const partition = integer(0, LIMITS.partitions - 1);
 const key = bytes(LIMITS.storedKeyBytes, 1);
 const object = bytes(LIMITS.messageBytes);
 
-/** The shapes of fields that several messages have. */
+/** Validators for the fields that several messages share. */
 export const FIELD = {
   partition,
   partitions: list(partition, LIMITS.partitions),
@@ -52,7 +52,7 @@ export const FIELD = {
 export const placement = { partition, epoch: integer(1) };
 export type Placement = RecordOf<typeof placement>;
 
-/** A message with objects. `stamp`: the tombstone collection round in which the sender read or created them. */
+/** A field of every message that carries objects: the tombstone collection round in which the sender read them. */
 export const stamped = { stamp: integer(0) };
 export type Stamped = RecordOf<typeof stamped>;
 
@@ -114,7 +114,7 @@ export const WRITE_REFUSALS = [
   "unavailable",
   "unreadable",
   "corrupt",
-  /** The object contains a version with this store's own actor id that the store never created. */
+  /** The object has a version that is attributed to this store, but the store never created that version. */
   "future-dot",
   "ring-changing",
   "hints-full",
@@ -136,7 +136,7 @@ export interface VersionRequest extends Placement, Traced {
   readonly ttlMs?: number | undefined;
   /** See `PutRequest.expiresMs`. */
   readonly expiresMs?: number | undefined;
-  /** If this is the only replica: whether the write also replaces values that the client has not read. */
+  /** Whether the write also overwrites values that the client has not read. Used if the key has only one replica. */
   readonly replace?: boolean | undefined;
   /** See `PutRequest.contentType`. */
   readonly contentType?: string | undefined;
@@ -156,7 +156,7 @@ export interface VersionRequest extends Placement, Traced {
   readonly caughtUp: boolean;
 }
 
-/** `object`: the new object, for the other replicas. `seen`: the versions of the key that the client knows now. */
+/** The result of creating a version. `object` goes to the other replicas. `seen` becomes the client's new context. */
 export type VersionAnswer =
   | ({ readonly ok: true; readonly object: EncodedObject; readonly seen: Seen } & Stamped)
   | {
@@ -203,7 +203,7 @@ const counts = list(integer(0), LIMITS.partitions);
 export const REPLICA_STORE_MESSAGES = {
   /** Return what this replica holds under a key, for the command `explain`. */
   inspect: { body: record({ key, partition }), reply: readAnswer },
-  /** Report the partitions that this node has copied completely and durably because the ring changes (`MoveReport`). */
+  /** List the partitions that this node has finished copying to its disk for the running membership change. */
   progress: {
     body: record({}),
     reply: record({ epoch: integer(1), since: integer(1), ready: FIELD.partitions }),

@@ -12,10 +12,7 @@ import type { EncodedObject } from "../objects/ids.ts";
 /** Why a record cannot be read. `unreadable`: the disk cannot read it now. `unavailable`: the store is closed. */
 export type RecordTrouble = "unreadable" | "unavailable";
 
-/**
- * Empty bytes that are returned for a record whose checksum is wrong. The coordinator fails to decode them, and so
- * repairs this replica with the object from another one.
- */
+/** Stands in for a record with a bad checksum. Empty bytes fail to decode, so the coordinator repairs this replica. */
 const DAMAGED: EncodedObject = new Uint8Array(0);
 
 export class Records {
@@ -59,7 +56,7 @@ export class Records {
     this.log.error(message, fields);
   }
 
-  /** Logs that the engine could not read data. Counts only damaged data, because other disk errors may be temporary. */
+  /** Logs a failed read. Only data corruption also increments `alarms`, because other disk errors may be temporary. */
   unreadable(message: string, error: unknown): void {
     const fields = { error: String(error) };
     if (isDamage(error)) this.alarm(message, fields);

@@ -14,9 +14,9 @@ export const REMOVAL_MESSAGES = {
   hashes: {
     body: record({ ...placement, keys: FIELD.keys }),
     reply: record({
-      /** Whether this copy of the partition can take part in a round of tombstone collection. */
+      /** False if this replica cannot take part in the garbage collection of this partition's tombstones now. */
       ok: flag,
-      /** One hash for each key. A hash is null if nothing can be removed from the object. */
+      /** One object hash for each requested key; null if the object has no tombstones or old metadata to remove. */
       hashes: list(nullable(FIELD.hash), PAGE_ENTRIES),
     }),
   },
@@ -29,11 +29,11 @@ export const REMOVAL_MESSAGES = {
   standing: {
     body: record({}),
     reply: record({
-      /** Whether the store may have lost old acknowledged writes, and not only the last ones before a crash. */
+      /** True if old acknowledged writes may be lost. False if at most the last writes before a crash are lost. */
       isSerious: flag,
       /** The partitions that this store has to fetch from other owners. */
       incomplete: FIELD.partitions,
-      /** The store refuses objects from before this round of tombstone collection (`collection.ts`). */
+      /** Tombstones are removed in numbered rounds. The store refuses objects sent in a round before this number. */
       sealed: integer(0),
     }),
   },
@@ -43,13 +43,13 @@ export type Removal = Shaped<typeof REMOVAL_MESSAGES.remove.body>;
 export type RemovableKey = Removal["keys"][number];
 export type Standing = Shaped<typeof REMOVAL_MESSAGES.standing.reply>;
 
-/** The answer if the copy of a partition cannot take part in a round of tombstone collection. */
+/** The reply to a `hashes` request if this replica cannot take part in the garbage collection of tombstones now. */
 export const NO_HASHES: Hashes = { ok: false, hashes: [] };
 
 export interface StoreLife {
   /** A random id. It changes with every start of the store, and whenever the store loses data. */
   readonly life: string;
-  /** Whether all partitions are complete, and the store takes writes. */
+  /** Whether the store accepts writes, and none of its partitions is missing data. */
   readonly isWell: boolean;
 }
 
@@ -59,6 +59,6 @@ export type RemovalProtocol = ProtocolOf<typeof REMOVAL_MESSAGES> & {
   listRemovable: [{ most: number }, RemovableKeys];
   /** Rewrite the damaged files of the store. Sent only by this node. */
   mend: [Record<never, never>, void];
-  /** If `isRebuilt`, drop a copy that may be outdated and fetch it again; else accept it. Sent only by this node. */
+  /** For a possibly outdated partition: drop and refetch it if `isRebuilt`, else keep it. Sent only by this node. */
   resolve: [{ partition: number; isRebuilt: boolean }, void];
 };

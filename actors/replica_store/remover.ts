@@ -51,8 +51,8 @@ export class Remover {
   }
 
   /**
-   * Returns the hashes of the objects under these keys, as soon as the objects are durable. A hash is null unless the
-   * object can be cleaned up: it has only tombstones, or a long list of earlier writes.
+   * Returns the hashes of the objects under these keys, as soon as the objects are durable. Only objects that can be
+   * cleaned up get a hash: deleted objects, and objects with much old metadata. The other keys get null.
    */
   async hashes(placement: Placement, keys: readonly Uint8Array[]): Promise<Hashes> {
     const { objects, partitions } = this.parts;
@@ -81,13 +81,13 @@ export class Remover {
       if (found === null || found.hash !== null && !equalBytes(found.hash, hash)) continue;
       gone.push({ key, found, left: found.object && core.withoutHistory(found.object) });
     }
-    // Damaged records are removed with the others. So first mark the partition as incomplete: then the lost objects are
-    // fetched from other owners.
+    // Damaged records are removed too. Before that, mark the partition as incomplete, so that the store fetches the
+    // lost objects from other replicas.
     const isDamaged = gone.some(({ found }) => found.object === null);
     if (gone.length === 0 || isDamaged && !await partitions.onDamaged(partition)) return { removed: 0 };
     const changes = gone.map(({ key, left }) => ({ partition, key, record: left && encodeObject(left) }));
     try {
-      // Do not wait until the removal is durable. If a crash undoes it, a later round of collection repeats it.
+      // Do not wait until the removal is durable. If a crash undoes it, the next garbage collection repeats it.
       objects.engine.write(changes).catch((error) =>
         objects.log.warn("collected tombstones may be back after a restart", { error: String(error) })
       );

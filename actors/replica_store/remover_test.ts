@@ -144,7 +144,7 @@ function overwritten(times: number): StoredObject {
   return object!;
 }
 
-Deno.test("tombstone remover: it removes the long history of an overwritten key, and keeps the value", async () => {
+Deno.test("tombstone remover: it prunes the metadata of an often overwritten key, and keeps the value", async () => {
   const [long, short] = [overwritten(17), overwritten(3)];
   const { remover, engine, histories, told } = await open({ a: encodeObject(long), b: encodeObject(short) });
   const [a, b] = ["a", "b"].map(encodeUtf8) as [Uint8Array, Uint8Array];

@@ -45,8 +45,8 @@ export function replicaStore(options: ReplicaStoreOptions): ActorSpec<ReplicaSto
 }
 
 /**
- * If the coordinator needs only the versions, records larger than this are sent without their values. For a smaller
- * record, removing the values would cost more than sending them.
+ * A coordinator may ask for only the version metadata of a record. If the record is larger than this, the store strips
+ * its values. A smaller record is sent complete, because stripping the values would cost more than sending them.
  */
 const SHORT_BYTES = 1_024;
 
@@ -198,7 +198,7 @@ class ReplicaStore {
     const objects = this.#objects;
     const partitions = this.#partitions;
     if (objects.isClosed) return null;
-    // Skip partitions that accept no writes: they would refuse to delete the expired keys (simulator seed 1801300491).
+    // Skip partitions that refuse writes now, because deleting an expired key is a write (simulator seed 1801300491).
     const positionIn = (partition: number) =>
       partitions.isBarred(partition) ? -1 : partitions.positionIn(partition);
     try {
@@ -209,7 +209,7 @@ class ReplicaStore {
     }
   }
 
-  /** Returns a refusal if the partition has other owners now. If the sender's ring is older, sends it the new ring. */
+  /** Returns a refusal if the sender used outdated partition owners. A sender with an older ring gets the new ring. */
   #misplaced(request: ReplicaRequest): { code: "wrong-epoch"; epoch: number } | null {
     const { ownership } = this.#partitions;
     if (!ownership.isMisplaced(request)) return null;
@@ -221,8 +221,8 @@ class ReplicaStore {
   }
 
   /**
-   * Answers with the stored record, without checking it. The coordinator checks all answers, so that it also finds
-   * damage that happened on the network, and then repairs the replica.
+   * Answers a read with the stored record, without verifying its checksum. The coordinator verifies every answer, which
+   * also detects corruption on the network. If a record is corrupt, the coordinator repairs the replica.
    */
   #onRead(read: ReplicaRead): void {
     if (this.context.environment.clock.now() >= read.deadline) return;
@@ -274,8 +274,8 @@ class ReplicaStore {
     const refusal = this.#misplaced(body) ??
       (core.isStale(body.stamp, collection.sealed) ? { code: "collected" } : null) ??
       (this.#partitions.isBarred(body.partition) ? { code: "unavailable" } : null);
-    // Skip decoding an object with a single plain value (`simple.ts`). But decode it if it names a version of this
-    // store that the store never created: then the store must take a new id.
+    // Fast path: do not decode an object with a single plain value (`simple.ts`). Exception: its version vector has a
+    // higher counter for this store than the store has issued. The slow path then gives the store a new writer id.
     const isSimple = refusal === null && core.isSimple(body.object) &&
       counterIn(body.object, objects.dots.actorId) <= objects.dots.issued;
     const incoming = isSimple ? null : objects.accept(body, refusal);
@@ -309,8 +309,8 @@ class ReplicaStore {
   }
 
   /**
-   * Writes a record. `before` is the record that it replaces: null if there is none, undefined if it is damaged. If
-   * `before` is `record` itself, nothing has changed, and the record is written only if it may be missing on the disk.
+   * Writes a record. `before` is the old record: null if there is none, undefined if it is damaged. If `before` and
+   * `record` are the same array, the data is unchanged. The write is then skipped, unless an earlier disk write failed.
    */
   #commit(
     body: Incoming,
@@ -328,9 +328,9 @@ class ReplicaStore {
   }
 
   /**
-   * Replaces a damaged record by the object of another replica. The record may have contained an acknowledged sibling
-   * that only other owners still have, so the partition counts as incomplete. It may also have contained versions that
-   * only this store had, so the store takes a new actor id.
+   * Replaces a damaged record by the object from another replica. The damaged record may have held an acknowledged
+   * write that this object lacks, so the partition is marked for repair. The store also takes a new id in version
+   * vectors, because otherwise its next version would seem to supersede its own lost versions.
    */
   async #replaceDamaged(body: Incoming, incoming: StoredObject | null): Promise<boolean> {
     this.#objects.dots.renew();

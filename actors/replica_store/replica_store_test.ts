@@ -323,7 +323,7 @@ Deno.test("replica store: after any loss of data, the store takes a new store id
   }
 });
 
-Deno.test("replica store: a damaged copy does not count as outdated if the partition has no other owners", async () => {
+Deno.test("replica store: a damaged partition is not marked as outdated if this node is its only owner", async () => {
   const stage = await storeStage();
   Object.assign(stage.engine(), { mend: (onLoss: (lost: number[]) => unknown) => onLoss([0]) });
   stage.store.tell("mend", {});
@@ -366,7 +366,7 @@ Deno.test("replica store: during a ring change, or with an outdated copy, it tak
   }
 });
 
-Deno.test("replica store: a copy that may be outdated is neither sent, nor compared, nor written", async () => {
+Deno.test("replica store: a partition that may be outdated refuses anti-entropy requests and writes", async () => {
   const stage = await storeStage({ others: OTHERS, suspects: [0] });
   const { store } = stage;
   const all = { ...HERE, after: null, upTo: null };
@@ -379,7 +379,7 @@ Deno.test("replica store: a copy that may be outdated is neither sent, nor compa
   await stage.stop();
 });
 
-Deno.test("replica store: it merges no object that may be older than a collected tombstone", async () => {
+Deno.test("replica store: anti-entropy refuses objects that could revive a deleted value", async () => {
   const stage = await storeStage({ core: { isStale: () => true } });
   const entries = [{ key: KEY, object: objectOf("v") }];
   assertEquals(await stage.store.ask("treeMerge", { ...HERE, entries, stamp: 0 }, ASK), "refused");

@@ -211,7 +211,7 @@ Deno.test("replica store: after damage was found, the hash of the partition is u
   await stage.stop();
 });
 
-Deno.test("replica store: it accepts no writes until other members have confirmed that the node's state is current", async () => {
+Deno.test("replica store: it refuses writes until other members have confirmed that its data directory is not an old copy", async () => {
   for (const isConfirmed of [true, false]) {
     const stage = await storeStage({ others: OTHERS, isConfirmed });
     if (isConfirmed) stage.collection.doubt();
@@ -239,7 +239,7 @@ Deno.test("replica store: it accepts the ring of another cluster even if the epo
   await stage.stop();
 });
 
-Deno.test("replica store: it drops a copy on request only if the copy may be outdated, and only once", async () => {
+Deno.test("replica store: it obeys a request to refetch a partition once, and only if it may be outdated", async () => {
   const { promise, resolve } = Promise.withResolvers<void>();
   const dropped: number[] = [];
   const dropPartition = (partition: number) => (dropped.push(partition), promise);

@@ -37,7 +37,7 @@ Deno.test("replica store: it has a new id after each start", async () => {
   await stage.stop();
 });
 
-Deno.test("replica store: a store that starts during a ring change continues with it", async () => {
+Deno.test("replica store: if it starts during a ring change, it fetches its new partitions", async () => {
   const motions = [{ partition: 0, phase: "copying", others: [0, 1] }] as const;
   const change = { since: 1, joining: null, leaving: null, gone: [], motions };
   const owners = [[1, 2], [1, 2], [0, 1, 2], [0, 1, 2]];
@@ -107,7 +107,7 @@ Deno.test("replica store: when it drops a partition, it forgets the tombstones a
   await stage.stop();
 });
 
-Deno.test("replica store: if its files cannot be copied, nothing else fails, even if nobody waits for the result any more", async () => {
+Deno.test("replica store: a failed copy of its files causes no crash, even if no caller waits for the result", async () => {
   const stage = await storeStage(); // an engine in memory cannot be copied
   await stage.store.ask("copyStore", { directory: "d", onProgress: () => {} }, ASK);
   await stage.advance(0);

@@ -24,13 +24,13 @@ import {
   type Shaped,
 } from "../runtime/shape.ts";
 
-/** The most partitions in one request `treeRoots`, and the most boundaries in one request `treeDigests`. */
+/** Limits the partitions in one `treeRoots` request, and the key range boundaries in one `treeDigests` request. */
 export const TREE_ITEMS = 1024;
 
 const cut = nullable(FIELD.key);
 const entries = list(partitionEntry, PAGE_ENTRIES);
 
-/** The keys after `after`, up to and including `upTo`. Null is the beginning or the end of the partition. */
+/** A key range: `after` is exclusive, `upTo` is inclusive. A null bound means the start or the end of the partition. */
 const stretch = { ...placement, after: cut, upTo: cut };
 export type Stretch = RecordOf<typeof stretch>;
 
@@ -38,7 +38,7 @@ export type Stretch = RecordOf<typeof stretch>;
 const digests = record({ ok: flag, digests: list(nullable(bytes(DIGEST_BYTES, DIGEST_BYTES)), TREE_ITEMS) });
 export type Digests = Shaped<typeof digests>;
 
-/** The digests of the pieces of a range. `cuts`: the boundaries of the pieces, including both ends of the range. */
+/** The digests of the subranges of a key range. `cuts` lists the boundary keys, including both ends of the range. */
 export interface CutDigests extends Digests {
   readonly cuts: readonly Cut[];
 }
@@ -49,14 +49,14 @@ export const TREE_MESSAGES = {
     body: record({ epoch: integer(1), partitions: list(FIELD.partition, TREE_ITEMS) }),
     reply: digests,
   },
-  /** Return the digest of each range between two neighbouring boundaries (`cuts`). */
+  /** Return one digest for each key range. `cuts` lists the keys at the boundaries of the ranges. */
   treeDigests: { body: record({ ...placement, cuts: list(cut, TREE_ITEMS) }), reply: digests },
   /** Return at most `most` keys of a range, in order, with the hashes of their objects. */
   treeKeys: {
     body: record({
       ...stretch,
       most: optional(integer(1)),
-      /** Whether the answer should contain the objects and their stamp, too. Older releases ignore this field. */
+      /** Whether to return the objects too, and not only their hashes. Older releases ignore this field. */
       withObjects: optional(flag),
     }),
     reply: record({
@@ -68,7 +68,7 @@ export const TREE_MESSAGES = {
       stamp: optional(stamped.stamp),
     }),
   },
-  /** Return the objects under these keys. If the answer would be too large, it covers only the first `done` keys. */
+  /** Return the objects under these keys. A reply has a size limit: `done` says how many of the keys it covers. */
   treeObjects: {
     body: record({ ...placement, keys: FIELD.keys }),
     reply: record({ ok: flag, entries, done: integer(0, PAGE_ENTRIES), ...stamped }),
@@ -94,9 +94,9 @@ export const NO_KEYS: KeyPage = { ok: false, keys: [], next: null, isDamaged: fa
 export const NO_OBJECTS: Objects = { ok: false, entries: [], done: 0, stamp: 0 };
 
 export type TreeProtocol = ProtocolOf<typeof TREE_MESSAGES> & {
-  /** Divide a range into at most `most` pieces, and return their digests. */
+  /** Split a key range into at most `most` subranges, and return the digest of each subrange. */
   treePieces: [Stretch & { most: number }, CutDigests];
-  /** Read some of the keys that the hash trees do not contain yet. Sent by the store's own timer. */
+  /** Continue building the hash trees: read the next batch of keys. Sent by the store's own timer. */
   survey: [Record<never, never>, void];
 };
 
@@ -106,6 +106,6 @@ export interface TreeStatus {
   readonly unknown: number;
   /** How many leaves all hash trees have together. */
   readonly leaves: number;
-  /** How often a hash tree did not match the stored data although nothing was damaged. That is a bug. */
+  /** How often a hash tree did not match undamaged stored data. Any value above 0 indicates a bug. */
   readonly wrong: number;
 }

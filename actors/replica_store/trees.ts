@@ -44,15 +44,15 @@ import {
 /** How many keys of a partition are read at a time to build its hash tree. `SLICE_BYTES` limits their size. */
 const SLICE_ENTRIES = 256;
 const SLICE_BYTES = 128 * 1024;
-/** How many keys to expect in a key range if the hash tree does not know their number yet. */
+/** The assumed number of keys in a key range that the hash tree has not counted yet. */
 const UNKNOWN_ENTRIES = 4 * LEAF_KEYS;
-/** The approximate limit for the objects in one answer, and for the records that are read to list one page of keys. */
+/** The approximate size limit for one page of results. It applies to objects sent, and to records read to list keys. */
 const PAGE_BYTES = 512 * 1024;
 
 export interface TreesParts {
   readonly core: Pick<ReplicaStoreCore, "objectHash" | "newTree">;
   readonly objects: Records;
-  /** Called when a tree is not complete, so that {@link Trees.survey} must be called soon. */
+  /** Asks the store to call {@link Trees.survey} soon, which reads more keys into the unfinished hash trees. */
   wake(): void;
   /** Called for each object that was read to build a tree. */
   onMet(partition: number, key: Uint8Array, object: StoredObject): void;
@@ -68,9 +68,9 @@ interface Slice {
 
 export class Trees {
   readonly #trees = new Map<number, HashTree>();
-  /** Partitions whose trees are not complete, so that some of their keys must be read. */
+  /** The partitions whose hash trees are unfinished: some of their keys still have to be read from the engine. */
   readonly #unsettled = new Set<number>();
-  /** Partitions whose trees may lack objects, because these were damaged when the tree was built. */
+  /** The partitions in which damaged records were skipped while the hash tree was built. */
   readonly #leftOut = new Set<number>();
   #wrong = 0;
   #lastKey: Uint8Array = new Uint8Array(0);
@@ -92,7 +92,7 @@ export class Trees {
     before: EncodedObject | null,
     after: EncodedObject | null,
   ): void {
-    // If the old record was damaged when the tree was built, the tree lacks it. So read the keys around it again.
+    // The hash tree may lack the old record, because damaged records were skipped. So rescan the key's range.
     if (before !== null && this.#leftOut.has(partition)) return this.doubt(partition, key);
     const tree = this.#of(partition);
     tree.change(key, before && this.#hashOf(key, before), after && this.#hashOf(key, after));
@@ -120,7 +120,7 @@ export class Trees {
     this.#settle(partition, tree);
   }
 
-  /** Marks the keys around this key to be read again, because the tree may not match the object under the key. */
+  /** Schedules a rescan of the key range that contains `key`, because the hash tree may be wrong for this key. */
   doubt(partition: number, key: Uint8Array): void {
     const tree = this.#of(partition);
     tree.doubt(key);
@@ -180,7 +180,7 @@ export class Trees {
     const inside = slice.keys.filter(({ key }) => isWithin(key, upTo));
     const isAll = isEnd || inside.length < slice.keys.length || inside.length === 0 ||
       isSameCut(inside.at(-1)!.key, upTo);
-    // End a full page where a leaf of the tree ends, so that the next page begins with a whole leaf.
+    // End a full page of keys at a leaf boundary of the hash tree, so that no leaf is split across two pages.
     const end = isAll || most < PAGE_ENTRIES ? -1 : inside.findLastIndex(({ key }) => tree.hasEnd(key));
     const keys = (end < 0 ? inside : inside.slice(0, end + 1))
       .map(({ key, hash, object }) => ({ key, hash: encodeHash(hash), ...withObjects && { object } }));
@@ -235,7 +235,7 @@ export class Trees {
     this.parts.objects.log.error(message, { partition });
   }
 
-  /** Reads and hashes records; null if that fails. With `isMet`, skips decoding and indexing them: that was done. */
+  /** Reads and hashes a batch of records; null on failure. `isMet`: they are already indexed, so skip decoding. */
   async #read(partition: number, after: Cut, limits: Limits, isMet = false): Promise<Slice | null> {
     const { core, objects } = this.parts;
     if (objects.isClosed) return null;
@@ -246,8 +246,8 @@ export class Trees {
     };
     try {
       const scanned = objects.engine.scan({ partition, ...(after && { after }), ...limits, onDamaged });
-      // Await only if the engine returned a promise. Any `await` lets other messages run, so a write could come between
-      // reading the records and updating the tree.
+      // Avoid `await` if the scan was synchronous. An `await` would let a write run between reading the records and
+      // updating the hash tree.
       const page = scanned instanceof Promise ? await scanned : scanned;
       const keys: (HashedKey & PartitionEntry)[] = [];
       for (const { key, record } of page.entries) {

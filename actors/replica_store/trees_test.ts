@@ -127,7 +127,7 @@ Deno.test("trees: the hash trees of small partitions do not wait until the tree 
   assertEquals([told.wakes, treesOver(await engineOf({})).told.wakes], [1, 0]);
 });
 
-Deno.test("trees: while the hash of a key is doubtful, the hash of its partition is unknown", async () => {
+Deno.test("trees: after a key's hash is invalidated, the partition's hash is unknown until a rescan", async () => {
   const { trees, told } = treesOver(await engineOf({ [LEFT]: keysOf(2) }));
   await settle(trees);
   const before = trees.root(LEFT);
@@ -228,7 +228,7 @@ Deno.test("trees: a write that did not update its hash tree is detected, counted
   assertEquals([trees.root(LEFT), trees.describe().wrong], [sound.trees.root(LEFT), 2]);
 });
 
-Deno.test("trees: a record that a faulty read leaves out raises an alarm, but does not count as a bug", async () => {
+Deno.test("trees: a record that a scan cannot read is reported as damage, not as a hash tree bug", async () => {
   const engine = await engineOf({ [LEFT]: keysOf(2) });
   const { trees, records } = treesOver(engine);
   await settle(trees);

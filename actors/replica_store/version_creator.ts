@@ -1,9 +1,9 @@
 /**
  * Creates versions from client writes.
  *
- * This happens on a node that stores the key, because the new version must be merged into the stored object before it
- * is sent to other nodes (the gap rule, `object.ts`). The object is read and replaced while the store handles one
- * message, so that no other write comes in between.
+ * Only a node that stores the key may create a version. It must merge the version into its stored object before it
+ * sends the object to other nodes (`object.ts` explains why). The store reads and replaces the object while it handles
+ * one message, so that no other write comes in between.
  */
 
 import { covers, descends, EMPTY_CLOCK } from "../objects/clock.ts";
@@ -22,7 +22,7 @@ import type { RecordTrouble } from "./records.ts";
 
 /** The place where the versions of a key are stored: the replica store, or the hints for one node. */
 export interface KeyStorage {
-  /** The number of the present tombstone collection round. It is sent with each new version: see `collection.ts`. */
+  /** The number of the current garbage collection round for tombstones. Each new version is sent with this number. */
   stamp(): number;
   /** Returns the record of the key, null if there is none, or why it cannot be read. */
   read(body: VersionRequest): EncodedObject | null | RecordTrouble;
@@ -30,10 +30,10 @@ export interface KeyStorage {
   write(body: VersionRequest, version: Version, waiter: Waiter): WriteRefusal | null;
 }
 
-/** The object of a key after a write, and its record. */
+/** The result of a client write: the key's new object, both decoded and encoded. */
 export interface Version {
   readonly object: StoredObject;
-  /** The encoded object. If the object already contained the write, this is `before` itself. */
+  /** The encoded object. If the write is a duplicate and changed nothing, this is the same array as `before`. */
   readonly record: EncodedObject;
   /** The record that is replaced; null if there is none. */
   readonly before: EncodedObject | null;
@@ -49,7 +49,7 @@ export interface CreatorOptions
   isFenced(): boolean;
   /** Whether a partition accepts no objects now, because its copy may be outdated. */
   isBarred(partition: number): boolean;
-  /** Whether this node must refuse a request because its sender used a ring with other owners. */
+  /** Whether the sender routed the request by a ring in which the partition has different owners. If so, refuse it. */
   isMisplaced(placement: Placement): boolean;
   /** Called when a record of the partition is damaged. */
   onDamaged(partition: number): Promise<boolean>;
@@ -58,7 +58,7 @@ export interface CreatorOptions
 type Refusal = VersionAnswer & { readonly ok: false };
 
 export class VersionCreator {
-  /** With the policy `last-write-wins`: how many values were replaced by writes of clients that had not read them. */
+  /** How many values `last-write-wins` has discarded although the overwriting client had never read them. */
   overwritten = 0;
 
   constructor(readonly options: CreatorOptions) {}
@@ -149,7 +149,8 @@ export class VersionCreator {
       return this.#refuse(body, refusal, "the local store takes no writes now", applied);
     }
     if (applied && !adds) this.overwritten += unseen(conflicts, seen, held);
-    // A repeated write (`applied` is false) replaced nothing now, so build the client's new context on the one it sent.
+    // Compute the causal context for the reply. For a duplicate write (`applied` is false), start from the context that
+    // the client sent, because the duplicate has overwritten nothing.
     const newSeen = seenAfter(object, applied ? seen : given, requestId);
     store.answerCreated(ticket, { ok: true, object: record, stamp: storage.stamp(), seen: newSeen });
   }

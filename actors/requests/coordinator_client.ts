@@ -31,7 +31,7 @@ export interface GetTerms extends Pick<GetRequest, "sloppy" | "patient"> {
 type Chosen = "w" | "replace" | "ttlMs" | "expiresMs" | "contentType" | "ageMs" | "adds";
 
 export interface PutTerms extends Omit<GetTerms, "r">, Partial<Pick<PutRequest, Chosen>> {
-  /** The context from an earlier answer. The write replaces the versions that this answer contained. */
+  /** The causal context from an earlier read or write. This write replaces the versions that the context covers. */
   readonly context?: Uint8Array;
 }
 
@@ -46,15 +46,15 @@ const PREFIX_BYTES = 10;
 /** The parts of an actor's context that {@link CoordinatorClient} uses. */
 export type ClientContext = Pick<ActorContext<OriginProtocol>, "self" | "environment" | "tracer" | "ref">;
 
-/** Sends requests for an actor, which must pass its `answer` messages to this object and regularly call `sweep`. */
+/** Sends requests to the coordinator. The calling actor must forward `answer` messages and call `sweep` regularly. */
 export class CoordinatorClient {
   readonly #coordinator: Ref<CoordinatorProtocol>;
   readonly #tickets: Tickets;
-  /** The bytes of the last request id: a random prefix, and the number of ids so far. */
+  /** The most recent request id: a random prefix, followed by a counter. */
   readonly #id = new Uint8Array(ID_BYTES);
   #ids = 0;
 
-  /** @param isPatient whether all requests wait until their deadline for nodes that do not answer */
+  /** @param isPatient whether to wait for unresponsive nodes until the request's deadline, instead of one second */
   constructor(readonly context: ClientContext, readonly isPatient = false) {
     const { random } = context.environment;
     this.#coordinator = context.ref<CoordinatorProtocol>("coordinator");

@@ -22,7 +22,7 @@ export type Done<T> = (outcome: T) => void;
 interface Turn<T> {
   readonly key: Uint8Array;
   send: (done: Done<T>) => void;
-  /** Whether a later request for the key may replace this waiting one. Both callers then get the later outcome. */
+  /** Whether a later request for the same key may replace this queued request. Both callers then share one outcome. */
   mayBeJoined: boolean;
   readonly callers: Done<T>[];
   /** The next request for the same key. It is sent when this one has ended. */
@@ -30,7 +30,8 @@ interface Turn<T> {
 }
 
 /**
- * Sends requests for the same key one after the other. If several wait, only the latest is sent, and answers them all.
+ * Coalesces requests for the same key. Only one request per key runs at a time. If several requests are queued, only
+ * the latest is sent, and all their callers get its outcome.
  *
  * @example
  * ```ts
@@ -44,7 +45,7 @@ interface Turn<T> {
  * ```
  */
 export class JoinedRequests<T> {
-  /** Maps a hash to the latest request of each key that has this hash. Nearly always, there is only one such key. */
+  /** The latest request for each key, indexed by the key's hash. The value is a list because hashes can collide. */
   readonly #latest = new NumberMap<Turn<T>[]>();
 
   /**

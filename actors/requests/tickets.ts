@@ -15,9 +15,9 @@ export interface Ticket {
   /** The number that the client has given the request. */
   readonly number: number;
   readonly deadline: number;
-  /** The size of the request. The total size of a client's requests under way is limited. */
+  /** The size of the request. It counts towards the limit on the bytes that one client may have in flight. */
   readonly sizeBytes: number;
-  /** Whether the request is a write. A write may have taken effect although it failed. */
+  /** Whether the request is a write. A write that is reported as failed may still have taken effect. */
   readonly isWrite: boolean;
 }
 

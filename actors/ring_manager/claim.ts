@@ -68,8 +68,8 @@ export function claim(input: ClaimInput): number[][] {
 }
 
 /**
- * How many owners of one partition each zone may have. Owners are assigned in rounds: in each round, every zone that
- * has a member left gets one more owner. Only the last round may be incomplete.
+ * Returns, for each zone, the minimum and maximum number of replicas of one partition that the zone may hold. Replicas
+ * are dealt to the zones round-robin. A zone is skipped once each of its members has a replica.
  */
 function spreadOver(sizes: readonly number[], copies: number): Range[] {
   let rounds = 0;
@@ -78,20 +78,20 @@ function spreadOver(sizes: readonly number[], copies: number): Range[] {
     rounds++;
     dealt += sizes.filter((size) => size >= rounds).length;
   }
-  // If the last round is complete, each zone has exactly `most` owners. Otherwise, a zone may have one owner fewer.
+  // If the replicas cannot be dealt evenly to the zones, a zone may hold one replica fewer than its maximum.
   const play = dealt === copies ? 0 : 1;
   return sizes.map((size) => ({ least: Math.min(size, rounds - play), most: Math.min(size, rounds) }));
 }
 
-/** How many partitions each member may own, and how many owners of one partition each zone may have. */
+/** The allowed ranges: partitions per member (`members`), and replicas of one partition per zone (`spread`). */
 type Shares = { readonly members: readonly Range[]; readonly spread: readonly Range[] };
 
-/** The member with the lowest value gets the next partition. `count` is how many partitions the member has so far. */
+/** The cost of giving one more partition to a member that has `count` partitions. The cheapest member gets it. */
 function price(count: number, { weight }: Member): number {
   return (2 * count + 1) / weight;
 }
 
-/** Decides how many partitions each member gets, in proportion to the weights: the greedy algorithm above. */
+/** Decides how many partitions each member gets, in proportion to its weight. The file header has the algorithm. */
 function shareOut(
   input: ClaimInput,
   copies: number,
@@ -101,7 +101,7 @@ function shareOut(
   const { members, partitions } = input;
   const counts = new Array<number>(members.length).fill(0);
   const totals = new Array<number>(zones.length).fill(0);
-  // How many partition copies remain to be assigned once each zone has its minimum number of owners (`least`).
+  // How many replicas, over all partitions, are left to assign after each zone has received its minimum.
   let spare = partitions * (copies - spread.reduce((sum, { least }) => sum + least, 0));
   for (let left = partitions * copies; left > 0; left--) {
     let best = -1;
@@ -124,15 +124,15 @@ function shareOut(
 }
 
 /**
- * How many partitions each member may have, so that the assignment is as even as `counts`.
+ * Turns the partition count of each member (`counts`) into a range of counts that are equally well balanced.
  *
- * The greedy algorithm gives each partition to the member with the lowest `price`. At the end, several members may have
- * the same price, called `going`, and any of them may get the last partitions. So a member may have one partition fewer
- * than in `counts` if it got its last one at this price, and one more if its next one would have this price.
+ * `counts` comes from a greedy algorithm that gives each partition to the member with the lowest `price`. Several
+ * members may be tied at the final price, `going`. A tied member could just as well have one partition more or fewer,
+ * so its range includes that count.
  *
- * A zone that has its maximum (`most`) gets no more partitions, even if its next one would have a price below `going`.
- * A zone that has only its minimum (`least`) keeps them all, even if it got its last one at a price above `going`. In
- * both cases, the members of the zone use this other price instead of `going`.
+ * Zone limits are an exception. A zone at its maximum gets no more partitions, even at a price below `going`. A zone at
+ * its minimum keeps its partitions, even at a price above `going`. In such a zone, ties are judged by the zone's own
+ * final price.
  */
 function rangesAround(
   { members, partitions }: ClaimInput,
@@ -140,7 +140,7 @@ function rangesAround(
   zones: readonly number[][],
   spread: readonly Range[],
 ): Shares {
-  // `last` is the `price` of the last partition that a member got, and `next` that of one more partition.
+  // For a member, `last` returns the `price` of its most recent partition, and `next` the price of an additional one.
   const last = (member: number) =>
     counts[member] === 0 ? -Infinity : price(counts[member]! - 1, members[member]!);
   const next = (member: number) =>
@@ -185,8 +185,8 @@ function assign(input: ClaimInput, copies: number, zones: readonly number[][], s
     firstPartition + stride * partitions,
     2 * members.length + partitions * (1 + 2 * zones.length + members.length),
   );
-  // The cost of each copy that a member or zone gets above its minimum (`least`). It is higher than the cost of moving
-  // all copies, so the cheapest flow fills every minimum first.
+  // The penalty for each replica that a member or zone gets above its minimum. The penalty exceeds the cost of moving
+  // all replicas, so the min-cost flow satisfies every minimum first.
   const above = 1 + partitions * copies;
   const between = (from: number, to: number, { least, most }: Range) => {
     if (least > 0) flow.arc(from, to, least, 0);

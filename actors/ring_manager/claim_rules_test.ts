@@ -93,7 +93,7 @@ Deno.test("placement: no more copies move than the change needs", () => {
   }
 });
 
-Deno.test("placement: nothing moves if one member owns two of three partitions and the other owns one", () => {
+Deno.test("placement: if two members own three partitions in a 2:1 split, no partition is moved", () => {
   for (const words of ["x1 x1", "x1 y1"]) {
     for (let bits = 0; bits < 8; bits++) {
       const owners = [0, 1, 2].map((partition) => [bits >> partition & 1]);
@@ -114,7 +114,7 @@ Deno.test("placement: each copy that a member did not have before counts as a mo
   assertEquals(movesBetween(before, { members: [b, c], owners: [[0, 1], [0, 1]] }).length, 3);
 });
 
-Deno.test("placement: all members are the first owner about equally often, and a join keeps the order of the other owners", () => {
+Deno.test("placement: members head the preference lists about equally often, and a join does not reorder the remaining owners", () => {
   const before = claimed("x1 x1 x1", 60, 3);
   const firsts = [0, 1, 2].map((member) => before.owners.filter(([first]) => first === member).length);
   assert(Math.min(...firsts) > 10, `${firsts}`);

@@ -59,14 +59,14 @@ import { LIMITS } from "../runtime/limits.ts";
 export const ballotShape = record({ round: integer(1), proposal: hexId(16) });
 export type Ballot = Shaped<typeof ballotShape>;
 
-/** A member's state in the vote on the ring that follows its current ring. */
+/** A member's Paxos acceptor state in the vote on the next ring. */
 export interface Acceptor {
   readonly ring: Ring;
   /** The highest ballot that the member has promised to vote in. It refuses all lower ones. */
   readonly promised: Ballot | null;
   /** The last ring that this member accepted, and its ballot. */
   readonly accepted: { readonly ballot: Ballot; readonly ring: Ring } | null;
-  /** The ballot for which this member refuses client writes until the vote is over; null if it accepts writes. */
+  /** The ballot that made this member block client writes until the vote ends; null if writes are not blocked. */
   readonly fenced: Ballot | null;
 }
 
@@ -78,7 +78,7 @@ export const prepareRequest = record({
   ballot: ballotShape,
   /** The proposer's current ring. A member with an older ring adopts it first. */
   ring: ringShape,
-  /** Whether a member that holds no data must refuse client writes until the vote is over. */
+  /** If true, a member that holds no data must block client writes until the vote is over, so that it stays empty. */
   fence: flag,
 });
 export type PrepareRequest = Shaped<typeof prepareRequest>;
@@ -124,7 +124,7 @@ export function majority(ring: Ring): number {
   return Math.floor(ring.members.length / 2) + 1;
 }
 
-/** If `next` removes a member, or marks one as leaving for the first time, returns the remaining members; else null. */
+/** If the ring `next` begins or completes the removal of a member, returns the members that remain; else null. */
 export function leftBy(ring: Ring, next: Ring): NodeId[] | null {
   const ids = next.members.map(({ id }) => id);
   if (ids.length < ring.members.length) return ids;
@@ -142,7 +142,7 @@ export function learnRing(acceptor: Acceptor, ring: Ring): Acceptor {
   return ring.epoch > acceptor.ring.epoch && isSameCluster(acceptor.ring, ring) ? acceptorOf(ring) : acceptor;
 }
 
-/** A next ring with the same members and owners. It is proposed to end a vote without a change. */
+/** Returns the same ring with the next epoch. Proposing it ends an open vote without changing the membership. */
 export function unchanged(ring: Ring): Ring {
   return { ...ring, epoch: ring.epoch + 1 };
 }
@@ -156,8 +156,8 @@ export function isSameCluster(a: Ring, b: Ring): boolean {
 export type Voted<R> = { readonly acceptor: Acceptor; readonly reply: R };
 
 /**
- * Handles phase 1 of the vote at member `self`. If the request has a `fence`, the caller must block client writes
- * before it checks whether the member holds data. Writes stay blocked as long as `fenced` in the new state is not null.
+ * Handles a Paxos prepare request at the member `self`. If `fence` is set in the request, the caller must block client
+ * writes before it computes `holdsData`. It must keep them blocked while `fenced` in the returned state is not null.
  */
 export function onPrepare(
   acceptor: Acceptor,
@@ -200,7 +200,7 @@ export function onAccept(
   };
 }
 
-/** Why a member does not vote in a ballot on the ring that follows epoch `base`; null if it votes. */
+/** Returns why this member refuses the ballot, or null if it may vote. `base` is the epoch of the proposer's ring. */
 function noVote(acceptor: Acceptor, self: NodeId, ballot: Ballot, base: number): NoVote | null {
   if (base < acceptor.ring.epoch) return { kind: "newer-ring", ring: encodeRing(acceptor.ring) };
   if (base > acceptor.ring.epoch) return refused(`its ring has epoch ${acceptor.ring.epoch}, not ${base}`);

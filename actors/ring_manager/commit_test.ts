@@ -60,7 +60,7 @@ Deno.test("ring vote: a member that has promised a ballot refuses lower ones, an
   assertEquals(reply, { kind: "promise", ballot: ballot(3), accepted: known, holdsData: true });
 });
 
-Deno.test("ring vote: a member takes over the newer ring of a proposal, and answers an older ring with its own", () => {
+Deno.test("ring vote: a member adopts a proposer's newer ring, and sends its own ring to an outdated proposer", () => {
   const next = following(RING, { kind: "leave", id: id(3) });
   const newer = {
     acceptor: acceptorOf(next),
@@ -95,7 +95,7 @@ Deno.test("ring vote: while members vote on a join, a member without data blocks
   assertEquals(onPrepare(fence(false).acceptor, SELF, prepare(2), false).acceptor.fenced, ballot(1));
 });
 
-Deno.test("ring vote: `leftBy` returns the remaining members when a departure begins and when it ends", () => {
+Deno.test("ring vote: `leftBy` lists the members that stay when another member starts to leave or is removed", () => {
   const leave = { kind: "leave", id: id(3) } as const;
   const leaving = begun(RING, leave);
   assertEquals(leftBy(RING, leaving), [1, 2].map(id));

@@ -10,7 +10,7 @@
 /** A network of arcs with capacities and costs. Both are integers of at least 0. */
 export class Flow {
   readonly #nodes: number;
-  /** The node where each arc ends. Index 2i belongs to the i-th arc, and index 2i + 1 to its reverse arc. */
+  /** The target node of each arc. Arc number i is stored at index 2i, and its reverse (residual) arc at 2i + 1. */
   readonly #to: Int32Array;
   readonly #room: Int32Array;
   readonly #cost: Int32Array;

@@ -56,8 +56,8 @@ export type MoveReport = {
 export type MoveReports = ReadonlyMap<NodeId, MoveReport>;
 
 /**
- * The first ring of a change that ends with the owners of `next`. It has the members of `ring` and of `next`, and marks
- * every partition that must move as `copying`. If nothing has to move, it is also the last ring of the change.
+ * Returns the first intermediate ring of a membership change from `ring` to `next`. It has the members of both rings,
+ * and marks every partition that must move as `copying`. If no data has to move, it returns the final ring at once.
  */
 export function beginChange(
   ring: Ring,
@@ -115,7 +115,7 @@ function isCopied(ring: Ring, motion: Motion, reports: MoveReports): boolean {
   });
 }
 
-/** Whether all old and new owners of the partition use this ring or a newer one. Ignores members lost for good. */
+/** Whether all old and new owners of a moving partition have learned this ring. Ignores permanently lost members. */
 function isSettled(ring: Ring, { partition, others }: Motion, reports: MoveReports): boolean {
   return [...ring.owners[partition]!, ...others].every((index) => {
     const { id } = ring.members[index]!;
@@ -123,7 +123,7 @@ function isSettled(ring: Ring, { partition, others }: Motion, reports: MoveRepor
   });
 }
 
-/** Whether the leaving member has handed over all its data. Also true if it never comes back, or if none leaves. */
+/** Whether the leaving member has handed over all its data. Also true if it is permanently lost, or nobody leaves. */
 function isEmptied(ring: Ring, reports: MoveReports): boolean {
   const leaving = ring.change?.leaving ?? null;
   if (leaving === null || isGone(ring, leaving)) return true;
@@ -138,9 +138,9 @@ export function isStaying({ change }: Ring, id: NodeId): boolean {
 }
 
 /**
- * The members that must copy a partition before it changes its owners: usually the new owners that do not own it yet.
- * If the partition gets fewer owners, or a new owner will never come back, all remaining new owners must copy it. If
- * all new owners are lost for good, the partition does not move, unless all old owners are lost, too.
+ * Returns the members that must copy a partition before its owners change. Usually these are the owners being added. If
+ * the partition gets fewer owners, or an added owner is permanently lost, all surviving future owners must copy it. If
+ * only old owners survive, it returns the lost added owners, which blocks the move.
  */
 export function receiversOf(ring: Ring, motion: Motion): NodeId[] {
   const { partition, phase, others } = motion;
@@ -169,8 +169,8 @@ export function isGone({ change }: Ring, id: NodeId): boolean {
 }
 
 /**
- * The members from which `node` must copy a partition to have every acknowledged write: all other owners, because a
- * write may be on any W of them. In phase `settling`, this includes the old owners.
+ * Returns the members from which `node` must copy a partition: all other owners, because an acknowledged write may be
+ * on any W of them. If the partition has just switched to new owners (phase `settling`), the old owners are included.
  */
 export function sourcesOf(ring: Ring, partition: number, node: NodeId): NodeId[] {
   const { owners, others, phase } = ownersOf(ring, partition);

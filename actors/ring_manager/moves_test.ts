@@ -235,7 +235,7 @@ Deno.test("ring change: cancelling a join before any partition has moved restore
   assert(!late.ok && late.code === "too-late");
 });
 
-Deno.test("ring change: if partitions get fewer owners, all remaining owners must copy them first (20068)", () => {
+Deno.test("ring change: before a partition loses a replica for good, all remaining owners must sync it (20068)", () => {
   const three = [2, 3].reduce((ring, i) => {
     const planned = plan(ring, { kind: "join", member: member(i) });
     assert(planned.ok);
@@ -290,7 +290,7 @@ Deno.test("ring change: if the joining member is lost, the remaining owners copy
   assert(plan(now, { kind: "force-remove", id: id(3) }).ok);
 });
 
-Deno.test("ring change: if all new owners of a partition are lost, it does not move, unless its old owners are lost, too", () => {
+Deno.test("ring change: a partition does not move if all its new owners have failed for good, unless its old owners have failed, too", () => {
   const one = createRing({ clusterId: id(0), cluster: "c", n: 1, partitions: 8, member: member(1) });
   const planned = plan(one, { kind: "join", member: member(2) });
   assert(planned.ok);
@@ -315,14 +315,14 @@ function beginWithFour(change: Change): Ring {
   return planned.begun;
 }
 
-Deno.test("ring change: without a membership change there is no next ring, nothing to cancel, and no member can be marked as lost", () => {
+Deno.test("ring change: if no membership change is in progress, advancing it, cancelling it or giving up on a member has no effect", () => {
   const refused = cancelChange(first);
   assertEquals([nextRing(first, reports(first, () => true)), giveUp(first, id(1))], [null, null]);
   assertEquals(refused.ok || refused.code, "no-change");
   assertEquals([isStaying(first, id(1)), isLeaving(first, id(1))], [true, false]);
 });
 
-Deno.test("ring change: members that join, leave or are lost do not count as staying, and lost ones hand over no data", () => {
+Deno.test("ring change: isStaying() is false for joining, leaving and dead members, and isLeaving() is false for dead members", () => {
   const handover = beginWithFour({ kind: "replace", id: id(2), member: member(5) });
   assertEquals([1, 2, 5].map((i) => isStaying(handover, id(i))), [true, false, false]);
   assertEquals([1, 2, 5].map((i) => isLeaving(handover, id(i))), [false, true, false]);
@@ -344,7 +344,7 @@ Deno.test("ring change: a new owner copies its partition from all other owners, 
   assertEquals([incomingOf(settling, motion), receiversOf(settling, motion)], [[], []]);
 });
 
-Deno.test("ring change: a cancelled replacement keeps both members only if their addresses differ", () => {
+Deno.test("ring change: cancelling a half-done replacement keeps both nodes, or fails if they share an address", () => {
   const address = member(4).address;
   const outcomes = [member(5), { ...member(5), address }].map((member) => {
     const begun = beginWithFour({ kind: "replace", id: id(4), member, isGone: true });

@@ -59,7 +59,8 @@ export function plan(
     const cells = `${members.length} members times ${ring.partitions} partitions`;
     return refused("too-large", `${cells} is more than ${LIMITS.claimCells}`);
   }
-  // If a new member replaces an old one, treat it as the owner of the old one's partitions, so that it gets most.
+  // If a new member replaces an old one, pretend that it already owns the old member's partitions. The assignment
+  // avoids moves, so the new member inherits most of them.
   const before = joining === null || leaving === null
     ? ring.members
     : ring.members.map((member) => member.id === leaving ? joining : member);

@@ -21,9 +21,9 @@ import { decodeRing, encodeRing, sameRing } from "./ring_codec.ts";
 export interface ProposalInput {
   /** The proposer's current ring. Its members vote. */
   readonly ring: Ring;
-  /** The proposed next ring. `unchanged(ring)` ends a vote that another proposer left unfinished. */
+  /** The proposed next ring. To end a vote that another proposer left unfinished, pass `unchanged(ring)`. */
   readonly next: Ring;
-  /** Whether the ring may be proposed only if all members agree and none holds data: see `commit.ts`. */
+  /** If true, the change needs a promise from every member, and every member must be empty: see `commit.ts`. */
   readonly fence: boolean;
   /** Higher than every ballot that the proposer knows. */
   readonly ballot: Ballot;
@@ -38,7 +38,7 @@ export type ProposalOutcome =
   | { readonly kind: "holds-data"; readonly member: NodeId }
   /** Too few members agreed in phase 1, so the proposer did not ask them to accept its ring in phase 2. */
   | { readonly kind: "unreachable"; readonly missing: readonly NodeId[] }
-  /** Too few members are known to have accepted the ring in phase 2. It may be chosen all the same, now or later. */
+  /** No majority confirmed the ring in phase 2. The outcome is unknown: the ring may be chosen, now or later. */
   | { readonly kind: "in-doubt"; readonly missing: readonly NodeId[] };
 
 /** The proposer's next step after a reply. */
@@ -60,10 +60,10 @@ export class Proposal {
   readonly #accepted = new Set<NodeId>();
   /** The members that answered, but do not vote. */
   readonly #abstained = new Set<NodeId>();
-  /** The ring that members have accepted in the highest earlier ballot. It must be proposed instead of `input.next`. */
+  /** The highest-ballot ring that a member reports as accepted. Paxos requires proposing it instead of our own ring. */
   #pending: { readonly ballot: Ballot; readonly ring: Ring } | null = null;
   #value: Ring | null = null;
-  /** Why the proposed ring was given up after phase 1, or null. If set, phase 2 runs only to unblock client writes. */
+  /** The failure to report if the change was abandoned in phase 1. Phase 2 may still run, to unblock client writes. */
   #verdict: ProposalOutcome | null = null;
   #isOver = false;
 
@@ -92,7 +92,7 @@ export class Proposal {
     if (compareBallots(reply.ballot, this.input.ballot) !== 0) return WAIT;
     if (reply.accepted !== null && compareBallots(reply.accepted.ballot, this.#pending?.ballot ?? null) > 0) {
       const decoded = decodeRing(reply.accepted.ring);
-      // Ignore this promise, because the ring in it is unreadable.
+      // Ignore this Paxos promise, because the accepted ring that it reports cannot be decoded.
       if (!decoded.ok) return WAIT;
       this.#pending = { ballot: reply.accepted.ballot, ring: decoded.ring };
     }
@@ -128,8 +128,9 @@ export class Proposal {
   }
 
   /**
-   * Whether a majority of the members that remain after this change can vote on later rings. A member counts if it
-   * agrees to this ballot; once the change has begun, any answer from it is enough. New members always count.
+   * When a member is removed, checks that a majority of the remaining members is alive, so that later votes can
+   * succeed. A member counts as alive if it has promised this ballot, or if it is only just joining. If the removal is
+   * already under way, a member that replied with a refusal counts too.
    */
   #leavesMajority(): boolean {
     const { ring, next } = this.input;
@@ -140,7 +141,7 @@ export class Proposal {
     return left.filter(isThere).length > left.length / 2;
   }
 
-  /** Gives up the proposed ring. If client writes are blocked, proposes an {@link unchanged} ring to unblock them. */
+  /** Abandons the membership change. If the vote has blocked client writes, proposes a no-op ring to unblock them. */
   #abandon(outcome: ProposalOutcome): Step {
     const { ring, fence } = this.input;
     const allHoldData = this.missing.length === 0 && [...this.#promises.values()].every(Boolean);

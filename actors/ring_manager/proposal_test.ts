@@ -140,14 +140,14 @@ Deno.test("ring proposal: a departure needs promises of most of the remaining me
   assertEquals(proposal.onPrepareReply(id(2), { kind: "refused", message: "no vote" }).kind, "accept");
 });
 
-Deno.test("ring proposal: a node that replaces a member counts as an available voter of the new ring, without being asked", () => {
+Deno.test("ring proposal: the check that the new ring has a live majority counts a replacement node without asking it", () => {
   const next = begun(RING, { kind: "replace", id: id(3), member: member(4) });
   assertEquals(promises(proposalOf({ next }), 1, 3).kind, "accept");
   const gone = begun(RING, { kind: "force-remove", id: id(3) });
   assertEquals(promises(proposalOf({ next: gone }), 1, 2).kind, "accept");
 });
 
-Deno.test("ring proposal: if client writes are blocked for a join, all members must promise the ballot", () => {
+Deno.test("ring proposal: a join that blocks client writes needs a Paxos promise from every member", () => {
   const proposal = proposalOf({ fence: true });
   assertEquals(proposal.request, { ballot: BALLOT, ring: encodeRing(RING), fence: true });
   assertEquals(promises(proposal, 1, 2).kind, "wait");
@@ -178,7 +178,7 @@ Deno.test("ring proposal: if a join fails while client writes are blocked, the o
   });
 });
 
-Deno.test("ring proposal: a join that must block client writes fails at once if no member blocks them or no majority answers", () => {
+Deno.test("ring proposal: a join that needs an empty cluster fails without an accept phase if the only member has data or no majority answers", () => {
   const alone = ringOf(1);
   const proposal = proposalOf({ ring: alone, fence: true });
   const holdsData = { kind: "holds-data", member: id(1) } as const;

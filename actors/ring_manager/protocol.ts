@@ -8,7 +8,7 @@ export type Refusal = { readonly ok: false; readonly code: string; readonly mess
 
 export interface CurrentRing {
   readonly ring: Ring;
-  /** Whether this node refuses client writes until a vote is over: see `commit.ts`. */
+  /** Whether this node blocks client writes until the members have agreed on the next ring: see `commit.ts`. */
   readonly isFenced: boolean;
 }
 
@@ -21,7 +21,7 @@ export const RING_MANAGER_MESSAGES = {
   accept: { body: acceptRequest, reply: acceptReply },
   /** Return the epoch and the checksum of this member's ring, and whether the member may vote on the next ring. */
   voter: { body: record({}), reply: record({ ...digest, votes: flag }) },
-  /** Let this member vote again, if its ring has this epoch and checksum: see `actors/operator/restore_votes.ts`. */
+  /** Give a member that was restored from a backup its vote back, if its ring has this epoch and checksum. */
   restoreVote: { body: record(digest), reply: record({ ok: flag }) },
 };
 
@@ -31,7 +31,7 @@ export type RingManagerProtocol = ProtocolOf<typeof RING_MANAGER_MESSAGES> & {
   sendRing: [{ node: NodeId }, void];
   /** Replace this node's ring by the ring of the cluster that it joins. Sent only by this node. */
   install: [{ ring: Uint8Array }, { readonly ok: true } | Refusal];
-  /** Make the replica store block or accept client writes, as the vote requires. Sent only by this node. */
+  /** Tell the replica store again whether a vote on the ring blocks client writes. Sent only by this node. */
   refence: [Record<never, never>, void];
   /** Check whether a vote has blocked client writes for too long. Sent by the actor's own timer. */
   tick: [Record<never, never>, void];

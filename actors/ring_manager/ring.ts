@@ -25,8 +25,9 @@ export type Member = {
 };
 
 /**
- * A partition that moves to new owners (`moves.ts`). While `copying`, the old owners serve reads (`Ring.owners`), and
- * `others` are the new ones. While `settling`, the new owners serve reads, and `others` are the old ones.
+ * A partition that is moving to new owners (`moves.ts`). In the phase `copying`, the old owners serve reads, and the
+ * field `others` lists the new owners. In the phase `settling`, the new owners serve reads, and `others` lists the old
+ * owners. `Ring.owners` always lists the owners that serve reads.
  */
 export type Motion = {
   readonly partition: number;
@@ -78,7 +79,7 @@ export function createRing({ clusterId, cluster, n, partitions, member }: RingSe
   return ring;
 }
 
-/** Returns the partition of a key. Items of a key, such as the fields of a Redis hash, are in the same partition. */
+/** Returns the partition of a key. All fields of one Redis hash map to the same partition. */
 export function partitionOf(key: Uint8Array, partitions: number): number {
   return Math.floor(murmur3(clientKeyOf(key)) * partitions / 0x1_0000_0000);
 }
@@ -86,7 +87,7 @@ export function partitionOf(key: Uint8Array, partitions: number): number {
 export interface PartitionOwners {
   /** The partition's owners. A read needs answers from R of them, and a write needs acknowledgements from W. */
   readonly owners: readonly Member[];
-  /** While the partition moves: its second set of owners ({@link Motion}). W of them must acknowledge a write, too. */
+  /** While the partition moves: the future or former owners. A write also needs W acknowledgements from them. */
   readonly others: readonly Member[];
   readonly phase: Motion["phase"] | null;
 }
@@ -191,7 +192,7 @@ function checkOwners(ring: Ring): string | null {
   return null;
 }
 
-/** Returns how many owners a partition may have. During a join or leave, the old and the new count are both valid. */
+/** Returns the valid numbers of owners per partition. A join or leave may change that number; then both are valid. */
 function copiesOf({ n, members, change }: Ring): ReadonlySet<number> {
   const isGrowingOrShrinking = change !== null && (change.joining ?? change.leaving) !== null;
   const least = isGrowingOrShrinking ? members.length - 1 : members.length;

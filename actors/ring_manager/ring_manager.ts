@@ -38,13 +38,13 @@ export interface RingManagerOptions {
   restoreVote(): Promise<void>;
   /** Resolves when the ring and the vote are durable. */
   save(vote: Uint8Array): Promise<void>;
-  /** Called when the ring or the vote has changed, before any other actor of this node learns of a new ring. */
+  /** Called when the ring or this node's vote has changed. The call comes before other local actors are told. */
   readonly onCurrent: (current: CurrentRing) => void;
   readonly onRemoved: (wasLeaving: boolean) => void;
   readonly core: typeof RING_MANAGER_CORE;
 }
 
-/** If a vote on the next ring blocks client writes for longer than this, this node tries to end the vote. */
+/** A vote on the next ring may block client writes. After this time, the node tries to end the vote itself. */
 const FENCE_LEASE_MS = 10_000;
 const TICK_MS = 1_000;
 
@@ -66,11 +66,12 @@ type Inquirer = { inquire: [Record<never, never>, void] };
 
 class RingManager {
   #vote: Acceptor;
-  /** When the vote began to block client writes, or when this node last tried to end it, whichever is later. */
+  /** The start of the timeout for a vote that blocks client writes. It is reset at each attempt to end the vote. */
   #fencedAt: number;
   /**
-   * True after this node could not save the ring of a cluster that it was joining. The ring may still have reached the
-   * disk, and only an empty node may join. So this node refuses client writes until it has saved its old ring again.
+   * True if this node was joining a cluster and failed to save that cluster's ring. The ring may have reached the disk
+   * anyway, so a restart could complete the join. A joining node must be empty, so it refuses client writes until it
+   * has saved its old ring again.
    */
   #isInDoubt = false;
 
@@ -78,8 +79,8 @@ class RingManager {
     this.#vote = options.load();
     this.#fencedAt = context.environment.clock.now();
     options.onCurrent(this.#current());
-    // After a crash of this actor, the replica store may still refuse client writes because of a vote that was never
-    // saved, and the other actors may not know the newest ring.
+    // This actor may be restarting after a crash. So tell the replica store again whether to block client writes, and
+    // send the current ring to the other actors again.
     this.#setFence();
     this.#tellSubscribers();
   }
@@ -204,7 +205,7 @@ class RingManager {
     for (const actor of SUBSCRIBERS) this.context.announce<Subscriber, "ring">(actor, "ring", { ring });
   }
 
-  /** Makes the replica store refuse client writes if it is empty. Returns whether it holds data; null if unknown. */
+  /** If the replica store is empty, blocks client writes to it. Returns whether it holds data; null if no reply. */
   async #raiseFence(): Promise<boolean | null> {
     const store = this.context.ref<ReplicaStoreProtocol>("replica_store");
     const asked = store.ask("fence", { raised: true, ifEmpty: true }, { timeoutMs: 2_000 });

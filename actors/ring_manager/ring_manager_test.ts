@@ -187,7 +187,7 @@ Deno.test("ring manager: a node with data can install a newer ring of its own cl
   await stop();
 });
 
-Deno.test("ring manager: if it cannot save the ring of a new cluster, it refuses client writes until the old one is saved again", async () => {
+Deno.test("ring manager: if saving another cluster's ring fails, it refuses client writes until its old ring is saved again", async () => {
   const { world, install, pass, epoch, stop } = await begin();
   world.isFull = true;
   const other = { ...RING, clusterId: "12".repeat(16), epoch: 7 };
@@ -267,7 +267,7 @@ Deno.test("ring manager: a request with an outdated ballot does not block writes
   await stop();
 });
 
-Deno.test("ring manager: an operator can let a member vote again, but must name the ring that the member has", async () => {
+Deno.test("ring manager: an operator can restore a member's right to vote, but only by giving the digest of that member's current ring", async () => {
   const { world, ref, stop } = await begin();
   const own = ringDigest(RING);
   const restore = async (digest = own) => [

@@ -16,10 +16,10 @@ export const PHASE_MS = 3_000;
 
 /** The first delay before a member that has not replied is asked again. The delay doubles each time. */
 const RETRY_MS = 50;
-/** If a member cannot be reached for this time, it is not asked again in this phase. */
+/** The proposer stops retrying an unreachable member after this time, for the current phase of the vote. */
 const REACH_MS = 1_000;
 
-/** Lets all ring members vote once on a proposed next ring. `above`: the ballot that beat the last attempt. */
+/** Runs one Paxos ballot on a proposed next ring. The new ballot is higher than `above`, the highest one seen. */
 export function propose(
   context: VoteContext,
   input: Omit<ProposalInput, "ballot">,
@@ -50,7 +50,7 @@ export function propose(
         .then(() => take(proposal.giveUp()));
     }
   };
-  // When every member has replied or timed out, end the vote, unless phase 2 has begun.
+  // If every member has replied or timed out and phase 2 has still not begun, give up this ballot.
   askAll("prepare", proposal.request, (...reply) => proposal.onPrepareReply(...reply))
     .then(() => proposal.isAccepting || take(proposal.giveUp()));
   return promise;

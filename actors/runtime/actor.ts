@@ -14,8 +14,8 @@ export interface ActorSpec<P extends Protocol> {
   /** How many messages may wait in the mailbox. Default `LIMITS.mailbox`. */
   readonly mailboxCapacity?: number;
   /**
-   * Whether the actor takes the next message while the promise of a handler is pending. Set this for an actor that has
-   * no state of its own and waits for other actors. If such a promise rejects with an `AskError`, the actor does not
+   * Whether the actor handles further messages while an async handler is still running. Set this for a stateless actor
+   * that waits for other actors. If a handler of a reentrant actor rejects with an `AskError`, the actor does not
    * crash: only the sender of the message gets an error. Default false.
    */
   readonly reentrant?: boolean;
@@ -34,8 +34,8 @@ export interface AnyActorSpec extends Omit<ActorSpec<Protocol>, "start"> {
 
 /**
  * Gives one instance of an actor access to everything outside it. When the instance stops or crashes, its timers are
- * cancelled, and its asks are rejected with `aborted`. It can still send messages to other actors until its `onStop`
- * tasks are done. Later messages are dropped, so a late callback cannot affect the restarted actor.
+ * cancelled, and its pending `ask` calls reject with `aborted`. It can still send messages until its `onStop` tasks are
+ * done. Messages that it sends after that are dropped, so a late callback cannot affect the restarted actor.
  */
 export interface ActorContext<P extends Protocol> {
   /** A ref to this actor. */

@@ -1,4 +1,4 @@
-/** Addresses of the form `host:port`, as configurations and rings have them. */
+/** Parses and formats `host:port` addresses, which appear in the configuration and in the ring's member list. */
 
 import type { Endpoint } from "./environment.ts";
 import { LIMITS } from "./limits.ts";
@@ -34,7 +34,7 @@ export function isLoopback(host: string): boolean {
   return host === "localhost" || host === "::1" || /^127(\.\d{1,3}){3}$/.test(host);
 }
 
-/** The shape of an address in a message. */
+/** Validates that a field of a message is a `host:port` address. */
 export const hostAndPort: Shape<string> = (value, path) => {
   const address = text(LIMITS.nameBytes, 1)(value, path);
   if (parseAddress(address) === null) throw new ShapeError(path, "host:port", value);

@@ -21,7 +21,7 @@ export interface Asker {
   fail(code: AskErrorCode): void;
 }
 
-/** A message from this node whose sender waits for the reply. It stays in the table {@link Asks} until then. */
+/** An ask (a request that expects a reply) sent by this node. It stays in the {@link Asks} table until it ends. */
 export class PendingAsk implements Asker {
   /** When the ask times out, on the local monotonic clock. */
   readonly deadline: number;
@@ -107,7 +107,7 @@ export class Asks {
   readonly #pending = new Map<number, PendingAsk>();
   #lastId: number;
 
-  /** `limit` is how many messages may wait for a reply at once. `random` chooses the id of the first of them. */
+  /** `limit` is the maximum number of pending requests. `random` chooses the first request id. */
   constructor(readonly clock: Clock, random: Random, readonly limit: number = LIMITS.asks) {
     this.#lastId = random.integer(2 ** 32);
   }
@@ -116,7 +116,7 @@ export class Asks {
     return this.#pending.size;
   }
 
-  /** Begin to wait for a reply. Returns undefined if too many wait. Throws a `RangeError` for a non-finite timeout. */
+  /** Register a request that expects a reply. Returns undefined if the table is full. The timeout must be finite. */
   open(to: Address, kind: string, options: AskOptions, owner?: object): PendingAsk | undefined {
     if (!Number.isFinite(options.timeoutMs)) {
       throw new RangeError(`ask "${kind}": timeoutMs must be a finite number, not ${options.timeoutMs}`);
@@ -132,12 +132,12 @@ export class Asks {
     return this.#pending.get(id);
   }
 
-  /** Remove an ask. Returns false if it was already removed. */
+  /** Remove a pending request from the table. Returns false if it was already removed. */
   remove(ask: PendingAsk): boolean {
     return this.find(ask.id) === ask && this.#pending.delete(ask.id);
   }
 
-  /** Give a reply to the sender that waits for it. Returns false if none waits, or if the wrong actor replies. */
+  /** Pass a reply to its pending request. Returns false if there is no such request, or if the wrong actor replied. */
   settle(answer: Envelope): boolean {
     const ask = answer.ask === undefined ? undefined : this.find(answer.ask);
     if (ask?.to.node !== answer.from.node || ask.to.actor !== answer.from.actor) return false;
@@ -146,7 +146,7 @@ export class Asks {
     return true;
   }
 
-  /** Fail with `aborted` every wait for a reply by the actor instance `owner`; without `owner`, by the whole node. */
+  /** Fail all pending requests of the actor instance `owner` with `aborted`. Without `owner`, fail all requests. */
   abort(owner?: object): void {
     for (const ask of [...this.#pending.values()]) {
       if (owner === undefined || ask.owner === owner) ask.fail("aborted");

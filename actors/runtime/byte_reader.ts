@@ -113,7 +113,7 @@ export class ByteReader {
     return this.text(this.u16());
   }
 
-  /** Read `count` items of at least `leastBytes` each. Fails at once if too few bytes are left for so many items. */
+  /** Read `count` items. Each takes at least `leastBytes`, so a `count` that cannot fit in the input fails early. */
   many<T>(count: number, leastBytes: number, read: () => T): T[] {
     if (count * leastBytes > this.left) this.fail("a count that does not fit");
     const items: T[] = [];
@@ -140,7 +140,7 @@ export class ByteReader {
   }
 }
 
-/** Read one value that takes all of `bytes`. Returns null if `read` fails, or if bytes are left after the value. */
+/** Decode exactly one value from `bytes`. Returns null if `read` fails, or if bytes are left after the value. */
 export function readWhole<T>(bytes: Uint8Array, read: (reader: ByteReader) => T): T | null {
   const reader = new ByteReader(bytes);
   try {

@@ -56,7 +56,7 @@ export interface ActorStats {
   readonly expired: number;
 }
 
-/** Maps each kind of message to its handler. Skips inherited functions, so that no message can call `constructor`. */
+/** Maps each message kind to its handler. Inherited methods are skipped, so a message cannot invoke `constructor`. */
 function handlerTable(handlers: object): ReadonlyMap<string, Handler> {
   const table = new Map<string, Handler>();
   for (const [kind, handler] of Object.entries(handlers)) {

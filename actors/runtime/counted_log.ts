@@ -19,14 +19,14 @@ const PERIOD_MS = 60_000;
 const LONGEST_PERIOD_MS = 3_600_000;
 /** How many lines with the same message but different fields are written in one period. */
 const MOST_VARIANTS = 20;
-/** How many different messages the log counts at the same time. The code has about a hundred log messages. */
+/** The maximum number of distinct log messages whose repetitions are counted. The code has about a hundred. */
 const MOST_MESSAGES = 500;
 
 /** The count of one repeated message. */
 interface Repeated {
   beganAt: number;
   periodMs: number;
-  /** Maps the fields (as text) of each line with this message to how often that line was repeated in this period. */
+  /** How often each variant of the message was repeated in this period. The key is the line's fields as text. */
   variants: Map<string, number>;
   /** How many lines were counted and not written in this period. */
   skipped: number;

@@ -33,7 +33,7 @@ Deno.test("counted log: a message that was not repeated for a while is written i
   assertEquals(lines, ["warn it hurts {}", "warn it hurts (again 2 times in 1 min) {}", "warn it hurts {}"]);
 });
 
-Deno.test("counted log: a message is written for each new set of fields, but at most 20 times a period", async () => {
+Deno.test("counted log: a message is logged again if its fields differ, but at most 20 times per period", async () => {
   const { clock, lines, environment } = fake();
   const log = new CountedLog(environment);
   for (const peer of ["b", "c", "b", "c"]) log.info("lost", { peer });
@@ -57,7 +57,7 @@ Deno.test("counted log: successful actions of administrators are always written,
   assertEquals(lines.at(-1), `info administration {"audit":"action","outcome":"ok","change":"new"}`);
 });
 
-Deno.test("counted log: the numbers of repetitions are written after a minute, and the rest when the log is closed", async () => {
+Deno.test("counted log: the counts of suppressed repetitions are logged after a minute, and again when the log is closed", async () => {
   const { clock, lines, environment } = fake();
   const log = new CountedLog(environment);
   for (let n = 0; n < 3; n++) {

@@ -13,9 +13,8 @@ const POLYNOMIAL = 0x82f63b78;
 const SLICES = 8;
 
 /**
- * Eight tables, one for each byte that is handled in the same step. `TABLE[256 * k + b]` is the effect of the byte
- * `b` on the checksum if `k` more bytes of the same step follow it. The table has signed numbers, because they are
- * faster than unsigned numbers.
+ * The eight lookup tables of the slicing-by-8 algorithm, in one array. `TABLE[256 * k + b]` is the CRC of the byte `b`
+ * followed by `k` zero bytes. The entries are signed integers, because V8 handles them faster than unsigned ones.
  */
 const TABLE = buildTable();
 

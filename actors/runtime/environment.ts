@@ -136,7 +136,7 @@ export const SIMULATED_DOMAIN = ".invalid";
 export interface Connection {
   /** The address of the other side, for logs. */
   readonly remote: Endpoint;
-  /** The user who logged in. Absent if the other side did not have to log in: it may then send any request. */
+  /** The user who logged in. Absent if the connection needed no login; such a connection may send any request. */
   readonly user?: object | undefined;
   /** Read some bytes into `into`. Returns how many, or null at the end. Rejects if the connection is broken. */
   read(into: Uint8Array): Promise<number | null>;
@@ -144,7 +144,7 @@ export interface Connection {
   write(bytes: Uint8Array): Promise<number>;
   /** Close both directions at once. Pending and later reads on this side return null. Closing again does nothing. */
   close(): void;
-  /** Mark this as a client's connection. Under heavy load, marked connections take turns to read, so none starves. */
+  /** Enable fair scheduling of reads for this client connection, so that no client starves under heavy load. */
   takeTurns?(): void;
 }
 
@@ -158,8 +158,8 @@ export interface Listener {
    */
   accept(): Promise<Connection>;
   /**
-   * The process keeps spare file descriptors for files and cluster members. This is how many of them are used up. If
-   * it is not 0, the node must close a client's connection before it accepts a new client.
+   * How many of the process's reserved file descriptors are in use. The reserve is meant for files and cluster members.
+   * So while this is above 0, the node must close a client's connection before it accepts a new client.
    */
   readonly missing: number;
   /** Stop accepting connections. */

@@ -10,7 +10,7 @@ const MIB = 1024 * KIB;
 export const LIMITS = {
   /** Size of a key, and of a field name in a Redis hash. It is small, because some engines keep all keys in memory. */
   keyBytes: 1 * KIB,
-  /** Size of a key in the engine. For a field of a Redis hash, it contains the client's key and the field's name. */
+  /** Size of a key in the storage engine. The stored key of a Redis hash field combines the key and the field name. */
   storedKeyBytes: 3 * KIB + 5,
   /** Size of one value. */
   valueBytes: 8 * MIB,
@@ -18,26 +18,26 @@ export const LIMITS = {
   siblings: 100,
   /** Size of all values of a key together with their version vector. Only checked when a node creates a version. */
   objectBytes: 12 * MIB,
-  /** Entries in the version vector of a key. A node adds one at its first write to the key after each restart. */
+  /** Entries in a key's version vector. After each restart, a node's first write to the key adds a new entry. */
   clockEntries: 4096,
-  /** Entries of a version vector after a write. Lower than `clockEntries`, because merging vectors adds entries. */
+  /** Version vector entries that a write may produce. Lower than `clockEntries`, to leave room for later merges. */
   newClockEntries: 1024,
   /** How many request ids of overwritten writes a key keeps, so that a late retry of such a write is recognised. */
   replacedRequests: 64,
-  /** A coordinator remembers at least this many writes that other nodes forwarded to it, to ignore duplicates. */
+  /** A coordinator remembers the ids of at least this many forwarded writes, so that it can ignore duplicates. */
   recentRequests: 4096,
   /** Size of one frame on the wire, with its header. The largest object that a node may create must fit in a frame. */
   frameBytes: 16 * MIB,
   /**
-   * Size of one message between nodes, or of one answer to a client. It may take several frames. It must hold all
-   * values of a key, even if each replica has accepted different values up to the limit `objectBytes`.
+   * Size of one message between nodes, or of one answer to a client. A message may span several frames. This limit is
+   * far above `objectBytes`, because a read may have to return different siblings from every replica.
    */
   messageBytes: 256 * MIB,
   /** Size of a frame during the handshake. It is small, because the other side has not yet proved who it is. */
   handshakeBytes: 4 * KIB,
   /** How deep arrays and maps may be nested in a decoded msgpack value. */
   msgpackDepth: 32,
-  /** Elements in one decoded msgpack message. Limits memory: an element of one byte takes about eight when decoded. */
+  /** Elements in one msgpack message. This bounds memory use: a one-byte element takes about 8 bytes when decoded. */
   msgpackItems: 1_048_576,
   /** The fewest characters of a cluster's secret. A random text of this length cannot be guessed. */
   secretChars: 32,
@@ -71,7 +71,7 @@ export const LIMITS = {
   connectionsPerUser: 2048,
   /** Unanswered requests of one connection. At the limit the node stops reading from the connection. */
   requestsPerConnection: 1024,
-  /** The initial limit on a connection's unanswered requests. Each answer adds 2, up to `requestsPerConnection`. */
+  /** Requests that a new connection may have in flight. Each answer raises this by 2, up to `requestsPerConnection`. */
   firstRequests: 32,
   /** Bytes of answers that a client has not read yet. At the limit the node reads no more requests from this client. */
   clientOutputBytes: 4 * MIB,
@@ -98,7 +98,7 @@ export const LIMITS = {
   hintBytes: 1024 * MIB,
   /** The pause before a store repeats a write, a flush or a compaction that failed because the disk was full. */
   fullProbeMs: 1_000,
-  /** A store removes outdated records from its log if they take more than this, and more than half of the log. */
+  /** A store compacts its log when outdated records exceed this many bytes and also fill over half of the log. */
   deadBytes: 16 * MIB,
   /** After a failure to remove outdated records from its log, a store waits this long before it tries again. */
   cleaningPauseMs: 10_000,
@@ -119,20 +119,20 @@ export const LIMITS = {
   /** A connection is closed if its handshake takes longer than this. */
   handshakeMs: 5_000,
   /**
-   * Connections whose other side has not yet proved who it is. At the limit, the node closes an older connection for
-   * each new one. It chooses one from the address with the most such connections.
+   * Connections that are not authenticated yet. At the limit, each new connection evicts an older one. The evicted
+   * connection comes from the IP address with the most unauthenticated connections.
    */
   newcomers: 4_096,
-  /** TLS handshakes with one address at the same time. Further ones wait. Only used if the cluster has a secret. */
+  /** Concurrent TLS handshakes per IP address. Further handshakes wait. Applies only if the cluster has a secret. */
   handshakesPerAddress: 32,
   /**
-   * How long a new connection may wait for its TLS handshake to begin before it is closed. A shorter time would cost
-   * more CPU in an attack: a waiting connection needs no work, but an attacker replaces each closed one at once.
+   * How long a new connection may be queued for its TLS handshake before it is closed. The time is long on purpose: a
+   * queued connection costs no CPU, but closing it makes an attacker reconnect at once, which does cost CPU.
    */
   handshakeWaitMs: 30_000,
-  /** After a TLS handshake fails, it counts as running for this long. This slows down addresses that keep failing. */
+  /** A failed TLS handshake keeps counting towards `handshakesPerAddress` for this long, to slow down attackers. */
   failedHandshakeMs: 2_000,
-  /** A connection that sends nothing in its handshake for this long may be closed when no file descriptor is left. */
+  /** When file descriptors run out, the node may close a connection whose handshake has stalled for this long. */
   slowHandshakeMs: 250,
   /** A client connection is closed if nothing was read from it for this long. The client may have vanished. */
   idleMs: 300_000,
@@ -142,13 +142,13 @@ export const LIMITS = {
   redialMinMs: 50,
   /** The longest pause before a node tries again to connect to a peer. */
   redialMaxMs: 2_000,
-  /** An idle journal appends a marker that says all earlier data is durable. The marker is synced after this delay. */
+  /** An idle journal appends an end marker to show that no write was torn. The marker is fsynced after this delay. */
   endSyncMs: 250,
   /** How often a node pings its peers, and looks for idle connections. */
   pingMs: 2_000,
   /** A peer counts as not connected if it has sent nothing for this long, not even an answer to a ping. */
   peerMuteMs: 5_000,
-  /** A node keeps its connection to a member that has left for this long, to answer that member's last requests. */
+  /** After a member has left the cluster, its connection stays open for this long, so its last requests get answers. */
   partingMs: 5_000,
   /** The connection to a peer is closed if the peer has sent nothing for this long, not even an answer to a ping. */
   peerSilentMs: 10_000,

@@ -65,9 +65,9 @@ export class Mailbox<T> {
 }
 
 /**
- * Why a message was not handled. `no-actor`: no actor has this name, or the system has ended. `no-handler`: the
- * actor has no handler for this kind of message. `crashed`: the message waited in the mailbox when the actor
- * crashed, or when it was restarted because another actor crashed. `stale`: the sender had already ended.
+ * Why a message was not handled. `no-actor`: no actor has this name, or the actor system has stopped. `no-handler`: the
+ * actor has no handler for this kind of message. `crashed`: the message was still in the mailbox when the actor crashed
+ * or was restarted. `stale`: the sending actor had already stopped.
  */
 type DeadLetterReason = "no-actor" | "no-handler" | "crashed" | "stale";
 

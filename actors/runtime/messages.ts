@@ -33,9 +33,9 @@ export interface Address {
 }
 
 /**
- * The handlers of an actor, one for each kind of message. While the promise of a handler is pending, the actor handles
- * no other message, unless the actor is `reentrant`. So a handler of client requests returns no promise: the actor
- * sends the answer later, as a separate message. `from` is the sender; undefined if the sender is not an actor.
+ * The handlers of an actor, one for each kind of message. While an async handler runs, the actor handles no other
+ * message, unless the actor is `reentrant`. To avoid blocking other clients, a handler of client requests returns at
+ * once, and the actor sends the answer later as a separate message. `from` is the sending actor, if there is one.
  */
 export type Handlers<P extends Protocol> = {
   readonly [K in Kind<P>]: (

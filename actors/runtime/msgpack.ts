@@ -127,7 +127,7 @@ class Decoder extends ByteReader {
     return refuse(problem);
   }
 
-  /** Read an unsigned number of 1, 2 or 4 bytes, for a `size` of 0, 1 or 2. */
+  /** Read an unsigned integer that is 2^`size` bytes long. `size` is 0, 1 or 2. */
   #unsigned(size: number): number {
     return size === 0 ? this.u8() : size === 1 ? this.u16() : this.u32();
   }
@@ -151,7 +151,7 @@ class Decoder extends ByteReader {
     return map;
   }
 
-  /** Check the header of an array or a map: its depth, and whether at least one byte is left for each value. */
+  /** Reject an array or map that is nested too deeply, or that declares more elements than there are bytes left. */
   #enter(length: number, depth: number): void {
     checkDepth(depth);
     if (length > this.left) this.fail("cut short");
@@ -193,7 +193,7 @@ class Decoder extends ByteReader {
   }
 }
 
-/** The initial size of the encoder's buffer, and the size of the largest buffer that it keeps for the next value. */
+/** The encoder's buffer starts at `FIRST_BYTES`. It is reused for the next value unless it grew beyond `KEPT_BYTES`. */
 const FIRST_BYTES = 1024, KEPT_BYTES = 64 * 1024;
 
 /** Writes values into a buffer, and uses the same buffer for the next value. */

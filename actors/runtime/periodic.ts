@@ -9,7 +9,7 @@ export function sleep(clock: Clock, delayMs: number): Promise<void> {
   return new Promise((resolve) => void clock.after(delayMs, resolve));
 }
 
-/** Returns a function that calls `get`, and then returns the same result again until it is older than `freshMs`. */
+/** Wraps `get` in a cache: the returned function reuses the last result until that result is older than `freshMs`. */
 export function cached<T>(clock: Clock, freshMs: number, get: () => Promise<T>): () => Promise<T> {
   let last: { readonly atMs: number; readonly result: Promise<T> } | null = null;
   return () => {

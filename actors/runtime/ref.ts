@@ -35,7 +35,7 @@ export class ActorRef<P extends Protocol> implements Ref<P> {
     this.#remote = this.address.node !== host.node;
   }
 
-  /** See {@link Ref.tell}. For other nodes, `overloaded` means: there is no connection, or its buffer is full. */
+  /** See {@link Ref.tell}. Returns `overloaded` if the target node is not connected or its send buffer is full. */
   tell<K extends Kind<P>>(kind: K, body: Body<P, K>): TellResult {
     if (this.#sender?.alive === false && this.#isStale()) {
       this.#host.deadLetters.add(this.address, kind, "stale");
@@ -64,8 +64,9 @@ export class ActorRef<P extends Protocol> implements Ref<P> {
   }
 
   /**
-   * Whether the sender has ended and may no longer send this message. Until its `onStop` tasks are done, the sender may
-   * send messages to other actors, but not to itself: a supervisor may already have started its successor.
+   * Whether a message must be dropped because the sending actor has ended. An ended actor may still send to other
+   * actors until its `onStop` tasks are done. It may never send to itself, because its restarted instance could get the
+   * message.
    */
   #isStale(): boolean {
     const sender = this.#sender;

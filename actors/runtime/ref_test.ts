@@ -84,7 +84,7 @@ Deno.test("messages that the transport refuses are counted, and asks fail with `
   await stop();
 });
 
-Deno.test("if a message cannot be encoded, its sender gets the error, and no ask is left", async () => {
+Deno.test("if a message cannot be encoded, ask() throws and leaves no pending request behind", async () => {
   const { one, far, stop } = await pair();
   one.system.setTransport({
     send() {
@@ -165,7 +165,7 @@ Deno.test("a message for the wrong node, for an unknown actor or of an unknown k
   await stop();
 });
 
-Deno.test("the asks of a restarted process have other numbers, so no old reply fits them", async () => {
+Deno.test("a restarted process uses different request ids, so that old replies cannot match", async () => {
   const numbers: (number | undefined)[] = [];
   for (const seed of [1, 2]) {
     const { environment } = fake(seed);

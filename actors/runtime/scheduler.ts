@@ -24,7 +24,7 @@ export interface Runnable {
   run(limit: number): number;
 }
 
-/** After this many messages, the scheduler sets a 0 ms timer to learn when the event loop begins its next turn. */
+/** After this many messages in one event loop turn, the scheduler sets a 0 ms timer to detect the next turn. */
 const LONG_TURN = LIMITS.messagesPerTurn / 10;
 
 /** The run queue of one actor system. */
@@ -38,7 +38,7 @@ export class Scheduler {
   #isAtWork = false;
   /** The cached time that `now` returns while actors run. Null until one of them reads the clock. */
   #nowMs: number | null = null;
-  /** How many messages were handled since the time that actors see was last updated. */
+  /** How many messages were handled since the cached clock reading (`#nowMs`) was last refreshed. */
   #handledSince = 0;
 
   constructor(clock: Clock) {
@@ -56,7 +56,7 @@ export class Scheduler {
     queueMicrotask(this.#drain);
   }
 
-  /** The clock that actors see. While they run, `now` reads the real clock only once for many messages. */
+  /** The clock that actors use. While actors run, `now` returns a cached time, refreshed once per message batch. */
   readonly clock: Clock = {
     now: () => this.#isAtWork ? this.#nowMs ??= this.#clock.now() : this.#clock.now(),
     wall: () => this.#clock.wall(),

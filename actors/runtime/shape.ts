@@ -65,7 +65,7 @@ export type Messages = {
   readonly [kind: string]: { readonly body: Shape<unknown>; readonly reply?: Shape<unknown> };
 };
 
-/** The protocol of these messages. So one declaration gives a message its type, its validation and its encoding. */
+/** Derives the body type and the reply type of each message from the validators (shapes) that `M` declares. */
 export type ProtocolOf<M extends Messages> = {
   [K in keyof M]: [
     M[K]["body"] extends Shape<infer T> ? T : never,
@@ -222,7 +222,7 @@ export function tagged<const K extends string, const C extends { readonly [tag: 
   };
 }
 
-/** A record whose field `ok` decides about its other fields: those of `success`, or those of `failure`. */
+/** A result record: it has the shape `success` if its field `ok` is true, and the shape `failure` if it is false. */
 export function outcome<S, F>(
   success: Shape<S>,
   failure: Shape<F>,
@@ -234,7 +234,7 @@ export function outcome<S, F>(
   };
 }
 
-/** An intersection of records as one record. */
+/** Flattens an intersection of object types into a single object type. */
 type Flat<T> = T extends unknown ? { [K in keyof T]: T[K] } : never;
 
 function isPlain(value: unknown): value is Record<string, unknown> {

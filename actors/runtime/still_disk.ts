@@ -34,7 +34,7 @@ export class StillDisk extends TreeDisk<Draft> {
     return { release: () => {} };
   }
 
-  /** Normalize a path, but keep its leading slash. Without the slash, the real disk would use the current directory. */
+  /** Normalize a path but keep its leading slash, so that an absolute path stays absolute on the real disk. */
   protected override normalize(path: string): string {
     return (path.startsWith("/") ? "/" : "") + super.normalize(path);
   }

@@ -31,9 +31,9 @@ export interface SystemOptions {
   readonly tracer?: Tracer;
 }
 
-/** Figures of an actor system since its start. */
+/** Statistics of an actor system since its start. */
 export interface SystemStats {
-  /** The figures of each actor, in the order in which the actors start. */
+  /** The statistics of each actor, in the order in which the actors start. */
   readonly perActor: readonly ActorStats[];
   /** How many messages no actor handled. */
   readonly deadLetters: number;
@@ -129,7 +129,7 @@ export class ActorSystem {
     return result;
   }
 
-  /** The current figures of this actor system. */
+  /** The current statistics of this actor system. */
   stats(): SystemStats {
     return {
       perActor: [...this.#cells.values()].map((cell) => cell.stats()),

@@ -96,7 +96,7 @@ export class Tracer {
   /** The index in `#spans` where the next span is stored. */
   #next = 0;
   #ids = 0;
-  /** Picks requests to trace: each untraced request adds `sample`. On reaching 1, it is traced and 1 is subtracted. */
+  /** Sampling accumulator: it grows by `sample` for each untraced request. Whenever it reaches 1, a trace is due. */
   #due = 0;
   #second = 0;
   #begun = 0;
@@ -176,9 +176,8 @@ export class Tracer {
   }
 
   /**
-   * Convert a monotonic time to a wall time. Spans take their time from the monotonic clock, because the wall clock
-   * may jump and shows only whole milliseconds. Each call estimates the wall time at the monotonic time 0. The
-   * wall clock rounds down, so the greatest estimate so far is the most exact.
+   * Convert a monotonic time to a wall-clock time by adding the offset between the two clocks. Each call measures this
+   * offset again. The wall clock rounds down to whole milliseconds, so the largest offset measured is the most exact.
    */
   #wallMs(now: number): number {
     const wallAtZeroMs = this.#clock.wall() - now;

@@ -1,6 +1,6 @@
 /**
- * The code that all disks in memory share. Names work as in POSIX: a file may have several names, and an open file can
- * still be used when all its names have been removed.
+ * The base class of all in-memory disks. File names work as in POSIX: a file may have several names (hard links), and
+ * an open file can still be used after all its names have been removed.
  */
 
 import { type Disk, DiskError, type DiskFile, type Lock, type OpenOptions } from "./environment.ts";
@@ -15,7 +15,7 @@ export interface Tree<File> {
   list(directory: string): string[];
   set(path: string, entry: Entry<File>): void;
   delete(path: string): void;
-  /** Rename a file. If another file already has the name `to`, that file loses the name. */
+  /** Rename a file. An existing file at the path `to` is unlinked, as in POSIX. */
   rename(from: string, to: string, file: File): void;
 }
 

@@ -1,6 +1,6 @@
 /**
- * Computes the settings of all links, disks, sockets and clocks from the faults under way. If several faults of the
- * same kind are under way, only the first one has an effect. Network partitions differ: all of them have an effect.
+ * Computes the settings of all simulated links, disks, sockets and clocks from the active faults. If several active
+ * faults have the same kind, only the first takes effect. The exception is network partitions, which all take effect.
  */
 
 import { DiskFaults } from "./disk.ts";
@@ -29,8 +29,8 @@ export function linkFaults(active: readonly Fault[]): LinkFaults {
 }
 
 /**
- * The settings of a disk that has the faults `own`. A `no-space` fault limits the size of the disk to a little above
- * `usedBytes`. Pass the present limit as `capacityBytes`: the limit must not rise when files grow during the fault.
+ * Compute a simulated disk's settings from its active faults, `own`. A `no-space` fault caps the disk a little above
+ * `usedBytes`. `capacityBytes` is the current cap, and keeps the new cap from rising as files grow during the fault.
  */
 export function diskFaults(own: readonly Fault[], usedBytes: number, capacityBytes: number): DiskFaults {
   const healthy = new DiskFaults();

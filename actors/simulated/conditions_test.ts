@@ -20,7 +20,7 @@ function cuts(one: Fault): string[] {
   return cutsOf(one, MACHINES, ["guest"]).map(([from, to]) => from + to).sort();
 }
 
-Deno.test("a one-way partition cuts one direction between a node and all others, and in some cases also between the node and clients", () => {
+Deno.test("a one-way partition drops either a node's outgoing or its incoming traffic, optionally including client traffic", () => {
   assertEquals(cuts(fault("one-way", [0])), ["ab", "ac", "ad", "ae"]);
   assertEquals(cuts(fault("one-way", [0], { draw: 1 })), ["ba", "ca", "da", "ea"]);
   assertEquals(cuts(fault("one-way", [0], { amount: 1 })), ["ab", "ac", "ad", "ae", "aguest"]);

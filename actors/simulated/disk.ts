@@ -26,7 +26,7 @@ export class DiskFaults {
   writeErrorRate = 0;
   /** The probability that a write stores only the first part of its bytes. */
   shortWriteRate = 0;
-  /** The probability that a sync fails. Then part of the data is lost, but reads show this only after a crash. */
+  /** The probability that a sync fails. A failed sync loses some unsynced data, but reads return it until a crash. */
   syncErrorRate = 0;
   /** The probability that a read returns data with one flipped bit. The data on the disk stays intact. */
   bitFlipRate = 0;

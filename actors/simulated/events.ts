@@ -26,7 +26,7 @@ export class Process {
   /** The time until which the process is busy. */
   busyUntil = 0;
 
-  /** Create a process. `start` counts the processes of this node, from 1. */
+  /** Create a process. `start` is 1 for the node's first process, and grows by 1 with each restart. */
   constructor(readonly node: string, readonly start: number) {}
 }
 
@@ -77,7 +77,7 @@ export class Events {
     return { cancel: () => void (event.task = null) };
   }
 
-  /** Run `task` when the process is neither paused nor busy, and never if it has ended. */
+  /** Run `task` as soon as the process `owner` is neither paused nor busy. Drops the task if the process has ended. */
   wake(owner: Process, label: string, task: () => void): void {
     if (!owner.alive) return;
     if (owner.busyMs > 0 && !owner.paused) return void this.schedule(0, owner, label, task);
@@ -108,7 +108,7 @@ export class Events {
     }
   }
 
-  /** Whether an event is scheduled for a running process on a machine for which `isMeant` returns true. */
+  /** Whether any live process has a scheduled event. `isMeant` selects the machines to check. */
   isAwaited(isMeant: (machine: string) => boolean): boolean {
     return this.#heap.some(({ owner, task }) =>
       task !== null && owner?.alive === true && isMeant(owner.node)

@@ -16,9 +16,9 @@ export type KindFacts = {
   /** A randomly generated fault gets a strength from this range: for example a probability, or a delay in ms. */
   readonly amount: readonly [low: number, high: number];
   readonly lastsMs: readonly [low: number, high: number];
-  /** Whether the node may lose synced data. In each run only one node has such faults, so other replicas survive. */
+  /** Whether this kind of fault can destroy synced data. A run injects such faults into one node only. */
   readonly loses?: true;
-  /** Whether the process is down during the fault, or is restarted at the beginning or the end of the fault. */
+  /** The fault's effect on the node's process: it stays down, or restarts when the fault begins or when it ends. */
   readonly process?: "down" | "restarted first" | "restarted last";
   /** Whether the fault is a request to change the members of the cluster. */
   readonly isMembership?: true;
@@ -154,7 +154,7 @@ export const FAULTS: Readonly<Record<FaultKind, KindFacts>> = {
   "force-remove": { ...LOST_MEMBER, what: "a machine is lost, and removed by force" },
   "replace": { ...LOST_MEMBER, what: "a machine is lost, and a new node takes its place" },
   "cancel": { ...MEMBERSHIP_CHANGE, what: "a membership change is cancelled" },
-  // This may lose data, because the old member may be down when it should hand over its data.
+  // This fault can lose data: the leaving member may be down when it should hand its data to the new node.
   "succeed": { ...LOST_MEMBER, what: "a member hands its data to a new node, and leaves" },
 };
 
@@ -179,7 +179,7 @@ export type Fault = {
   readonly draw: number;
 };
 
-/** The nodes whose data a destructive fault may lose. If a new node replaces a member, that is only the old member. */
+/** The nodes that may lose data in this fault. If the fault replaces a member, only the old member can lose data. */
 export function losersOf<T>({ kind, nodes }: { kind: FaultKind; nodes: readonly T[] }): readonly T[] {
   return kind === "replace" || kind === "succeed" ? nodes.slice(0, 1) : nodes;
 }
@@ -189,7 +189,7 @@ export function describeFault({ kind, nodes, lastsMs, amount }: Fault): string {
   return `${kind}${who} (${amount}) for ${lastsMs} ms`;
 }
 
-/** Checks a fault that a person wrote by hand. `time` checks its fields `atMs` and `lastsMs`. */
+/** Create a validator for a hand-written fault. `time` is the validator for its fields `atMs` and `lastsMs`. */
 export function faultShape(machines: number, time: Shape<number>): Shape<Fault> {
   const fields = exact({
     kind: oneOf(...FAULT_KINDS),

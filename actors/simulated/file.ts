@@ -26,12 +26,15 @@ type Change =
   }
   | { readonly kind: "truncate"; readonly sequence: number; readonly sizeBytes: number };
 
-/** What a crash keeps of unsynced changes: none, all, the first few (`torn`), or those plus random later sectors. */
+/**
+ * What a crash does to a file's unsynced writes. It loses all of them, keeps all of them, keeps only a prefix (`torn`),
+ * or keeps a prefix and random sectors of the later writes (`reordered`).
+ */
 export type Fate = "lost" | "kept" | "torn" | "reordered";
 
 const FATES = ["lost", "kept", "torn", "reordered"] as const;
 
-/** Some bytes of a sector. `moment` is the index of the change that wrote them. */
+/** The part of a write that falls into one sector. `moment` is the write's index among the unsynced writes. */
 type Piece = { readonly moment: number; readonly at: number; readonly bytes: Uint8Array };
 
 export class SimulatedFile {
@@ -66,7 +69,7 @@ export class SimulatedFile {
     this.#change({ kind: "truncate", sequence: ++this.#sequence, sizeBytes });
   }
 
-  /** The number of the last change. A sync that begins now makes the changes up to this number durable. */
+  /** The sequence number of the file's latest change. A sync that starts now makes all changes up to it durable. */
   mark(): number {
     return this.#sequence;
   }
@@ -119,7 +122,10 @@ export class SimulatedFile {
     return fate;
   }
 
-  /** Simulate reordering: each sector keeps a random number of its writes. Changes from a truncation on are lost. */
+  /**
+   * Simulate out-of-order writeback: for each sector, persist a random prefix of the writes to that sector. A
+   * truncation and all changes after it are lost.
+   */
   #scatter(changes: readonly Change[], random: SimulatedRandom): void {
     const truncation = changes.findIndex((change) => change.kind === "truncate");
     const writes = truncation < 0 ? changes : changes.slice(0, truncation);
@@ -145,7 +151,7 @@ export class SimulatedFile {
     this.#durable.resize(size);
   }
 
-  /** Write the pieces of one sector. In one of ten cases only the first bytes are written. */
+  /** Persist the given writes to one sector. With a probability of 10 %, the sector is torn: only a prefix is saved. */
   #writeBack(pieces: readonly Piece[], random: SimulatedRandom): void {
     if (pieces.length === 0) return;
     const start = Math.min(...pieces.map(({ at }) => at));

@@ -11,15 +11,15 @@
 import type { Events } from "./events.ts";
 import type { SimulatedRandom } from "./random.ts";
 
-/** The faults on the way from one machine to another. Rates are the probabilities for the data of each `write` call. */
+/** The faults of a one-way link between two machines. Each rate is a probability per `write` call. */
 export class LinkFaults {
   /** The shortest time that data takes. */
   delayMinMs = 0.05;
-  /** The longest time that data takes if it is not slow. */
+  /** The longest normal delivery time. A latency spike (see `slowRate`) adds to it. */
   delayMaxMs = 0.5;
-  /** The probability that data is slow. Later data of the same connection has to wait for it. */
+  /** The probability that data gets a latency spike. The spike also delays later data on the same connection. */
   slowRate = 0;
-  /** The longest additional delay of slow data. */
+  /** The longest extra delay that a latency spike adds. */
   slowMs = 0;
   /** The probability that data never arrives. */
   lossRate = 0;
@@ -31,12 +31,15 @@ export class LinkFaults {
   resetRate = 0;
 }
 
-/** Kinds of packets. The first five open or end a connection. Data is in order (`unit`), lost, late or repeated. */
+/**
+ * The kinds of simulated packets. The first group opens or closes a connection. The second group carries data that
+ * arrives in order (`unit`), never (`lost`), out of order (`stray`) or a second time (`again`).
+ */
 export type Travelling =
   | ("connect" | "welcome" | "refuse" | "end" | "reset")
   | ("unit" | "lost" | "stray" | "again");
 
-/** One message between two machines, as an observer sees it. Its times do not depend on the machines' clocks. */
+/** A message between two machines, as reported to the `onMessage` callback. Its times are true simulation time. */
 export type SeenMessage = {
   readonly connection: number;
   readonly from: string;
@@ -46,7 +49,7 @@ export type SeenMessage = {
   /** Do not change these bytes: the receiver reads the same array. */
   readonly bytes: Uint8Array;
   readonly sentMs: number;
-  /** When the message arrived, or would have arrived if it was not lost. Infinity before that time. */
+  /** When the message arrived; for a lost message, when it would have arrived. Infinity while it is in flight. */
   arrivedMs: number;
   held: boolean;
 };
@@ -57,13 +60,13 @@ export interface Lane {
   readonly from: string;
   readonly to: string;
   readonly link: Link;
-  /** When the last message arrives. The next one never arrives earlier. */
+  /** The arrival time of the latest in-order message. Later in-order messages must not arrive before this time. */
   lastArrival: number;
 }
 
 /** The path from one machine to another. */
 interface Link {
-  /** The faults of this link only. Null if it has the same faults as all others. */
+  /** Fault settings for this link alone. Null if the link uses the network's default fault settings. */
   faults: LinkFaults | null;
   cut: boolean;
   /** Messages that wait until the network partition between the two machines ends. */
@@ -79,7 +82,7 @@ export interface Detail {
 export const NO_DETAIL: Detail = { label: "", bytes: new Uint8Array(0) };
 
 export class Links {
-  /** The faults of all links without settings of their own. They do not affect data from a machine to itself. */
+  /** The default fault settings, for links that have no settings of their own. Loopback traffic is not affected. */
   readonly faults: LinkFaults = new LinkFaults();
 
   /** Maps each sending machine to its links, by receiving machine. */
@@ -151,7 +154,7 @@ export class Links {
     });
   }
 
-  /** Report a message to the observer, which must not change what happens in the simulation. */
+  /** Report a message to the `onMessage` callback. The callback must not influence the simulation. */
   #see({ connection, from, to }: Lane, what: Travelling, { bytes }: Detail): SeenMessage | null {
     if (this.onMessage === null) return null;
     const sentMs = this.events.now;

@@ -68,7 +68,7 @@ export class Names implements Tree<SimulatedFile> {
     this.#change({ sequence: ++this.#sequence, directories, from, to, entry });
   }
 
-  /** The number of the last change. A sync that begins now makes the changes up to this number durable. */
+  /** The sequence number of the latest directory change. A directory sync that starts now covers changes up to it. */
   mark(): number {
     return this.#sequence;
   }
@@ -97,8 +97,8 @@ export class Names implements Tree<SimulatedFile> {
   }
 
   /**
-   * Make changes durable. `moments` maps each directory to the number of its last change that becomes durable. If one
-   * of these changes moves a file to another directory, all earlier changes of both directories become durable as well.
+   * Make directory changes durable. `moments` maps each directory to the sequence number up to which its changes become
+   * durable. A rename across directories is atomic, so it also makes the earlier changes of both directories durable.
    */
   #commit(moments: Map<string, number>): void {
     const kept = new Set<Change>();

@@ -32,7 +32,7 @@ export interface SocketFaults {
 
 /** The network between all machines. */
 export class SimulatedNetwork {
-  /** The faults of all links, except those for which {@link SimulatedNetwork.link} was called. */
+  /** The default fault settings of all links. {@link SimulatedNetwork.link} gives one link separate settings. */
   readonly faults: LinkFaults;
   /** On connections to these ports, such as the Redis port, nothing is lost, sent twice or reordered. */
   readonly orderedPorts: Set<number> = new Set();
@@ -58,7 +58,7 @@ export class SimulatedNetwork {
     this.faults = this.#links.faults;
   }
 
-  /** Returns the faults of one link, to change them. {@link SimulatedNetwork.faults} no longer affects this link. */
+  /** Give the link its own fault settings in place of the network's defaults, and return them for editing. */
   link(from: string, to: string): LinkFaults {
     return this.#links.own(from, to);
   }
@@ -195,7 +195,7 @@ export function hostOf(machine: string): string {
   return machine + SIMULATED_DOMAIN;
 }
 
-/** The machine that has the host name or address `host`. An address such as 127.0.0.1 means the machine `own`. */
+/** Resolve a host name or address to a machine. A loopback address resolves to `own`, the caller's machine. */
 function machineOf(host: string, own: string): string {
   if (host === "localhost" || host === "::1" || host.startsWith("127.")) return own;
   return host.endsWith(SIMULATED_DOMAIN) ? host.slice(0, -SIMULATED_DOMAIN.length) : host;
@@ -229,7 +229,7 @@ class SimulatedListener implements Listener {
     return this.sockets.missing();
   }
 
-  /** Whether so many connections wait to be accepted that another attempt to connect gets no answer. */
+  /** Whether the accept backlog is full. While it is full, further attempts to connect get no answer. */
   get full(): boolean {
     return this.#backlog.length >= BACKLOG;
   }

@@ -115,7 +115,7 @@ export class Simulation {
     return this.#events.injected;
   }
 
-  /** Count a fault that the caller has caused. The network and the disks count their own faults. */
+  /** Add a fault that the caller injected to the statistics. The network and the disks count their own faults. */
   countFault(kind: string): void {
     this.#events.inject(kind);
   }
@@ -212,7 +212,7 @@ export class Simulation {
     return this.#events.nextAt() === null;
   }
 
-  /** Whether an event is scheduled for a running process on a machine for which `isMeant` returns true. */
+  /** Whether any live process has a scheduled event. `isMeant` selects the machines to check. */
   isAwaited(isMeant: (machine: string) => boolean): boolean {
     return this.#events.isAwaited(isMeant);
   }

@@ -34,7 +34,7 @@ Deno.test("simulation: a callback that gets the log lines does not change the ru
   assert(lines.length > 100 && lines.some(({ level }) => level === "warn"));
 });
 
-Deno.test("simulation: a callback for messages gets all kinds of them, and does not change the run", async () => {
+Deno.test("simulation: onMessage sees every kind of network message, and does not change the run", async () => {
   const seen: SeenMessage[] = [];
   assertEquals(await echoWorkload(3, { onMessage: (message) => seen.push(message) }), await echoWorkload(3));
   const kinds = new Set(seen.map(({ what }) => what));
@@ -95,7 +95,7 @@ Deno.test("simulation: timers fire in order of time, and those with equal times 
   }));
 });
 
-Deno.test("simulation: all code that waits for promises of an event runs before the next event", async () => {
+Deno.test("simulation: all microtasks of an event run before the next event", async () => {
   const simulation = new Simulation({ seed: 1 });
   const { clock } = simulation.environment("n1");
   const said: string[] = [];

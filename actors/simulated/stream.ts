@@ -15,11 +15,11 @@ const WINDOW_BYTES = 256 * 1024;
 
 interface Chunk {
   bytes: Uint8Array;
-  /** How many more bytes the sender may write once this chunk is read: its length, or 0 if it is a duplicate. */
+  /** Flow-control credit that the sender gets back when this chunk is read: its length, or 0 for a duplicate. */
   credit: number;
 }
 
-/** A call of `read` or `write` that waits; `bytes` is its argument. */
+/** A blocked call of `read` or `write`. `bytes` is the buffer that was passed to the call. */
 interface Call<Result> extends PromiseWithResolvers<Result> {
   readonly bytes: Uint8Array;
 }
@@ -91,7 +91,7 @@ export class Stream implements Connection {
     this.#serveWriters();
   }
 
-  /** Reset the connection when no process uses this end any more. The process at the other end gets an error. */
+  /** Abort the connection with a TCP reset, for example because this end's process died. The peer gets an error. */
   abort(): void {
     if (this.#closed) return;
     this.#finish();

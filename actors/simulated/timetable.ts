@@ -21,7 +21,7 @@ interface DrawOptions {
 
 /** A timetable has at least this many kinds of faults, unless the caller lists fewer. */
 const FEWEST_KINDS = 3;
-/** The lowest and the highest average number of faults of one kind in ten seconds. */
+/** Each kind of fault gets a random frequency from this range, in faults per ten seconds. */
 const PER_TEN_SECONDS = [0.4, 4] as const;
 
 /** Choose the faults of a timetable at random. They are ordered by time. */
@@ -56,7 +56,7 @@ function drawFault(
     : on === "some"
     ? some(random, [...Array(nodes).keys()], 1, nodes - 1)
     : [victim];
-  // Draw on a log scale, so that short faults are common: a node may then return before others notice it was away.
+  // Draw the duration on a log scale, so that many faults end before the other nodes detect them.
   const lastsMs = Math.round(shortest * (longest / shortest) ** random.next());
   const rounded = Number(random.between(low, high).toPrecision(4));
   const amount = Math.min(high, Math.max(low, rounded)); // rounding may lead out of the range

@@ -56,7 +56,7 @@ export class Benchmark {
     const { workloads, keep, keys, concurrency, rate = null, "value-bytes": valueBytes } = this.options;
     await using connections = new AsyncDisposableStack();
     const stage = await this.#connect(connections);
-    // A user who may not write gets an error here, before anything is written.
+    // Test the user's write permission with a harmless delete, so that the benchmark fails before it writes data.
     await stage.client.delete(this.#records.key(0));
     const measured: Measured[] = [];
     let left = 0;
@@ -146,7 +146,7 @@ export class Benchmark {
     return left;
   }
 
-  /** Run a task for each of `count` keys, several at a time. `done` ends the progress text: "5 of 9 keys written". */
+  /** Run `task` for `count` keys, several at a time. `done` is the verb in the progress text, such as "written". */
   async #each(count: number, done: string, task: (number: number) => Promise<void>): Promise<void> {
     const whole = count.toLocaleString("en");
     let finished = 0;

@@ -57,7 +57,7 @@ export class Streams {
       const dueAt = this.#beganAt + this.#planned++ * 1000 / this.perSecond;
       const waitMs = dueAt - this.clock.now();
       if (waitMs <= 0) begin(dueAt);
-      // Measure the latency from when the timer fires, not from `dueAt`: a late timer is not the cluster's fault.
+      // The request is not due yet. Its latency counts from when the timer fires, so that timer lag is not measured.
       else this.clock.after(waitMs, () => this.#isOver || begin(this.clock.now()));
     };
     const ended: Ended = (operation, failure) => {

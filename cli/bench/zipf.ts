@@ -23,7 +23,7 @@ function inverse(area: number): number {
   return (1 + area * (1 - EXPONENT)) ** (1 / (1 - EXPONENT));
 }
 
-/** {@link zipf} skips its costly rejection test if rounding to an integer has raised a sample by at most this much. */
+/** A shortcut for rejection sampling: a sample at most this far below its rounded value is accepted untested. */
 const SURE = 2 - inverse(area(2.5) - height(2));
 
 /** Draw an integer from 0 to `count` - 1. The number 0 is the most frequent one. `random` returns numbers in [0, 1). */

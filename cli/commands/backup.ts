@@ -1,7 +1,7 @@
 /**
- * `denamo backup` saves a running node, or all members at the same time. Each member writes a part of the backup, on
- * its own machine. Each acknowledged write is on at least W of the N owners of its key. So the backup has all of these
- * writes if it has the parts of N - W + 1 owners of each key.
+ * `denamo backup` backs up one running node, or all members at the same time. Each member writes its backup on its own
+ * machine. An acknowledged write is on at least W of the N owners of its key. So the backups of any N - W + 1 owners of
+ * a key together contain all acknowledged writes of that key.
  */
 
 import type { BackupOutcome } from "../../actors/operator/backups.ts";
@@ -91,9 +91,9 @@ export interface Part {
   readonly member: { readonly node: string; readonly address: string } & BackupOutcome;
   /** The epochs of the member's ring before and after the backup. */
   readonly epochs: readonly number[];
-  /** True if, as far as the member knew, its partitions had all acknowledged writes when its backup began. */
+  /** True if the member knew of no missing writes in any of its partitions when its backup began. */
   readonly isWhole: boolean;
-  /** The ids of the members for which this member still held undelivered writes (hints) when its backup began. */
+  /** The ids of the nodes for which this member still held hints (undelivered writes) when its backup began. */
   readonly owes: readonly string[];
 }
 
@@ -150,7 +150,7 @@ async function backUpMember(
   }
 }
 
-/** Find out whether the parts of a backup contain all data. Each write was acknowledged by at least `w` owners. */
+/** Check whether the members' backups (`parts`) together contain all acknowledged writes. `w` is the write quorum. */
 export function combine(
   { epoch, members, owners }: Pick<RingView, "epoch" | "members" | "owners">,
   w: number,
@@ -170,13 +170,13 @@ export function combine(
   }
   const ringChanged = saved.some(({ epochs }) => epochs.some((one) => one !== epoch));
   return {
-    /** Whether the parts contain all writes from before the backup, so that `restore --all` can restore the cluster. */
+    /** Whether the members' backups together contain all earlier writes, as `restore --all` requires. */
     complete: saved.length === members.length && missing + unsure === 0 && !ringChanged,
     partitions: owners.length,
     missing,
     /** How many partitions may lack acknowledged writes, because too few of their owners saved a complete copy. */
     unsure,
-    /** Whether the ring changed during the backup. Then the parts belong to different versions of the ring. */
+    /** Whether the ring changed during the backup, so that the members saved different versions of the ring. */
     ringChanged,
     members: parts.map(({ member }) => member),
   };

@@ -71,7 +71,7 @@ export const cluster = command({
   },
 });
 
-/** Remove the data directory, unless the user has started a node that uses a part of it. */
+/** Remove the cluster's data directory, unless a node that the user started by hand still runs in a subdirectory. */
 async function remove(directory: string, { environment, terminal }: Context): Promise<void> {
   const { isInUse } = await import("../stopped_nodes.ts");
   const { disk } = await environment();
@@ -90,7 +90,8 @@ function welcome(
 ): string {
   const denamo = invocation();
   const [port, last] = [nodes[0]!, nodes.at(-1)!].map(({ address }) => address.split(":").at(-1)!);
-  // Addresses for the printed command that restarts the last node. Without them, an empty node founds a new cluster.
+  // The output shows a command to restart the last node. That command needs these seed addresses: without seeds, a node
+  // that has no data would start a new cluster.
   const seeds = nodes.slice(0, -1).map(({ address }) => address).join();
   const lines = [
     "",

@@ -1,4 +1,4 @@
-/** `denamo health`, and the description of a node's problems that other commands show, too. */
+/** The command `denamo health`. Other commands also use this file's functions to describe a node's problems. */
 
 import type { Problem, Severity, Verdict } from "../../actors/operator/verdict.ts";
 import { formatAddress } from "../../actors/runtime/address.ts";
@@ -50,7 +50,7 @@ export const health = command({
   },
 });
 
-/** Returns the node's health, or why it is unknown. A node that hangs may accept connections, but never answer. */
+/** Wait at most `timeoutMs` for the node's health report. If no report comes, returns a text that says why. */
 async function within(timeoutMs: number, address: string, asked: Promise<Verdict>) {
   const silence = Promise.withResolvers<string>();
   const silent = `the node does not answer within ${timeoutMs} ms`;
@@ -93,7 +93,7 @@ export function showVerdict({ severity, problems }: Verdict, paint: Paint, colum
   return lines.join("\n") + "\n";
 }
 
-/** Describe the worst problem in one line. `more` is the command that the line recommends for details. */
+/** Describe the worst problem in one line. The line tells the user to run the command `more` for details. */
 function verdictLine({ severity, problems }: Verdict, more: string): string {
   const [worst, ...rest] = problems;
   if (worst === undefined) return severity;

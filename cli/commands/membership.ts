@@ -45,7 +45,7 @@ function planInWords(preview: Extract<Preview, { ok: true }>): string {
   ].join("\n") + "\n";
 }
 
-/** If the user wants to wait, wait until all partitions have moved. Then print `Ok` and `fields`. */
+/** Print `Ok` and `fields`. With `--wait` or on a terminal, first wait until all partitions have moved. */
 async function finish(
   flags: { readonly wait: boolean },
   client: NodeClient,

@@ -80,7 +80,7 @@ export const put = command({
   },
 });
 
-/** The result that `put` and `del` print. With `--json` it also has the new context, in hexadecimal. */
+/** The result that `put` and `del` print. With `--json`, it includes the key's new causal context in hex. */
 function shownWritten({ json }: { readonly json: boolean }, { context }: Written): object {
   return { message: "Ok", ...(json && { context: context.toHex() }) };
 }

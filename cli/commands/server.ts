@@ -54,7 +54,7 @@ export const server = command({
       throw new CommandError(asRefusal(settings.dataDirectory(config), error));
     });
     const node = await Promise.race([started, signalled]);
-    // A signal arrived during the start. End the process at once: the next start recovers as after a power cut.
+    // A stop signal arrived during startup. Exit at once; this is safe, because the next start runs crash recovery.
     if (!node) return;
     terminal.out(`denamo: serving on ${formatAddress(node.endpoint)}\n`);
     const unfollow = followKeys(node, keys, readKeys, (await context.environment()).log);
@@ -71,7 +71,7 @@ const FOUNDS =
   "this node has no data and no seeds, so it founds a new cluster; if it belongs to a cluster already, " +
   "stop it, and start it with --seeds HOST:PORT";
 
-/** Whether the node has no data yet. False if the directory cannot be read: then the start reports the reason. */
+/** Whether the node has no data yet. Returns false for an unreadable directory; `Node.start` reports that error. */
 async function isNew(config: settings.Config, context: Context): Promise<boolean> {
   const { isEmpty } = await import("../../actors/node/files.ts");
   const { disk } = await context.environment();
@@ -82,7 +82,7 @@ async function isNew(config: settings.Config, context: Context): Promise<boolean
   }
 }
 
-/** Merge the settings in flags, environment variables and the file. An error message says which of them is wrong. */
+/** Merge the settings from flags, environment variables and the config file. Throws if a setting is invalid. */
 function configure(flags: Readonly<Record<string, unknown>>, { terminal }: Context) {
   const environment = terminal.variables();
   const variables = settings.readVariables(environment);
@@ -105,7 +105,7 @@ function configure(flags: Readonly<Record<string, unknown>>, { terminal }: Conte
   return { config: resolved.config, warnings: variables.ignored };
 }
 
-/** Warns if Deno trusts other certificate authorities. They could create certificates that look like a node's. */
+/** Returns a warning if Deno is set to trust extra certificate authorities, which could forge a node's certificate. */
 function otherAuthorities(variables: Readonly<Record<string, string>>): string | null {
   const { DENO_CERT = "", DENO_TLS_CA_STORE = "" } = variables;
   const trustsSystem = DENO_TLS_CA_STORE.includes("system");
@@ -114,7 +114,10 @@ function otherAuthorities(variables: Readonly<Record<string, string>>): string |
     `${name} is set: its authorities could issue certificates that look like a node's; start denamo without it`;
 }
 
-/** Returns an error message if the default data directory is missing, but a stopped node has one for another port. */
+/**
+ * The default data directory is named after the port, so a node restarted on another port would start empty. Returns an
+ * error message if the default directory does not exist, but a stopped node's directory exists next to it.
+ */
 async function wrongDirectory(
   flags: Readonly<Record<string, unknown>>,
   config: settings.Config,

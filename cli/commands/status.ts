@@ -84,7 +84,7 @@ function facts(status: NodeStatus, paint: Paint): [name: string, text: string][]
   return rows.filter(([, text]) => text !== "");
 }
 
-/** If the node has not compared its table of users with other members for this long, that time is highlighted. */
+/** The status highlights the age of the node's user table if the node has not synchronized it for this long. */
 const OLD_USERS_MS = 60_000;
 
 function usersKnown({ users, ageMs }: NodeStatus["access"], paint: Paint): string {
@@ -92,7 +92,7 @@ function usersKnown({ users, ageMs }: NodeStatus["access"], paint: Paint): strin
   return `${counted(users, "user")}, ${isNew ? asOf(ageMs) : paint.yellow(asOf(ageMs))}`;
 }
 
-/** Says when the table of users was last compared with other members. `ageMs` is null if it never was. */
+/** Describe how long ago the node synchronized its user table with other members. `ageMs` is null if it never did. */
 export function asOf(ageMs: number | null): string {
   return ageMs === null ? "not compared with other members yet" : `as of ${duration(ageMs)} ago`;
 }

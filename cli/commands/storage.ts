@@ -14,7 +14,7 @@ import { disk } from "./status.ts";
 
 type OnProgress = (fraction: number) => void;
 
-/** Run a task on a directory, and show its progress. The exit code is 2 if it cannot begin, and 1 if it fails later. */
+/** Run a task on a directory and show its progress. Exits with 2 if the task refuses to start, and 1 if it fails. */
 export async function onFiles<T>(
   doing: string,
   context: Context,
@@ -162,7 +162,7 @@ export const storageDump = command({
   },
 });
 
-/** Decode a stored key to the client's key. For an item, such as a Redis hash field, also returns its type and name. */
+/** Decode a storage key into the key that clients use. For an item (e.g. a Redis hash field), add its type and name. */
 function namesOf({ key: stored }: DumpedKey): Record<string, string> {
   const { key, item } = readStoredKey(stored) ?? { key: stored };
   const [type] = Object.entries(ITEM_TYPES).find(([, type]) => type === item?.type) ?? [String(item?.type)];

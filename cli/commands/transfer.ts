@@ -81,7 +81,10 @@ async function exportAll(client: NodeClient, prefix: string, context: Context, o
   return sum;
 }
 
-/** A key to export, or an item such as a Redis hash field. Only items have `found`: a key's values are read later. */
+/**
+ * One thing to export: a key, or an item of a key (such as a Redis hash field). The listing of items already returns
+ * their values, in `found`. The values of a key have to be read separately.
+ */
 interface Listed extends ExportedName {
   readonly found?: GetResult;
 }
@@ -166,7 +169,7 @@ async function* numbered(lines: AsyncIterable<string>, skip: number, isStopped: 
   }
 }
 
-/** Write the key or item of one line. Returns the key, how many values were written, and how many had expired. */
+/** Import one line of an export file. Returns its key, and the numbers of written and of expired values. */
 async function importLine(client: NodeClient, clock: Clock, [number, text]: readonly [number, string]) {
   if (text.trim() === "") return { key: new Uint8Array(0), values: 0, expired: 0 };
   let line: ExportedKey;
@@ -185,7 +188,7 @@ async function importLine(client: NodeClient, clock: Clock, [number, text]: read
     ...(contentType !== null && { contentType }),
   });
   const [target, name] = item === undefined ? [client, key] : [client.items(key, item.type), item.name];
-  // If a write fails, begin with the first value again: `set` replaces all values, so none is stored twice.
+  // A retry repeats all writes of this key. That creates no duplicates, because `set` replaces all earlier values.
   await patiently(clock, async () => {
     await target.set(name, first.value, terms(first));
     for (const other of others) await target.put(name, other.value, terms(other));

@@ -142,7 +142,7 @@ class Shaky extends World {
   }
 }
 
-Deno.test("import: a write that fails for a while is repeated, and its siblings are not written twice", async () => {
+Deno.test("import: a write that fails temporarily is retried, without duplicating the key's siblings", async () => {
   const { environment, clock } = fake();
   const files = { keys: line("k", { value: "a" }, { value: "b" }, { value: "c" }) };
   const world = new Shaky({ environment, files }, 3);

@@ -1,4 +1,4 @@
-/** The two ways in which `denamo watch` shows a cluster: in the whole window of a terminal, or in lines. */
+/** The two displays of `denamo watch`: a full-screen page, and plain output that is printed line by line. */
 
 import type { Clock } from "../../actors/runtime/environment.ts";
 import { paint } from "../paint.ts";
@@ -37,7 +37,7 @@ export class Lines {
   }
 }
 
-/** Maps what the terminal sends for a pressed key to the number of rows by which the table of members scrolls. */
+/** Maps the input sequence of each scroll key to the number of rows that it scrolls the table of members. */
 const STEPS: Readonly<Record<string, number>> = {
   "\x1b[A": -1,
   "\x1bOA": -1,

@@ -10,10 +10,13 @@ import { isRequestFailure, type NodeClient } from "../node_client.ts";
 
 /** If a member needs longer than this to connect or to answer, the other members are asked. */
 const PATIENCE_MS = 2_000;
-/** How many members are asked at the same time if the one that answered last is silent. */
+/** If the member that is being polled stops answering, up to this many members are asked in parallel. */
 const MOST_ASKED = 10;
 const SAMPLES = 60;
-/** A membership change's speed is averaged over the last `WINDOW_MS`. It is unknown during the first `LEAST_MS`. */
+/**
+ * The remaining time of a membership change is estimated from its data transfer rate over the last `WINDOW_MS`. The
+ * estimate needs at least `LEAST_MS` of measurements.
+ */
 const WINDOW_MS = 30_000, LEAST_MS = 5_000;
 
 /** The cluster at one moment. */
@@ -28,7 +31,7 @@ export type Look = Overview & {
 export class Observer {
   readonly history: History = new History(SAMPLES);
   readonly #estimate = new Estimate();
-  /** The addresses of the members. They are asked in this order if the member that answered last is silent. */
+  /** The addresses of the members, in the order in which they are tried if the polled member stops answering. */
   #addresses: string[];
   #client: NodeClient | null = null;
   #last: Look | null = null;

@@ -19,12 +19,12 @@ export interface Page {
 
 /** If no member answers for this long, the page says so. */
 const SILENT_MS = 2_500;
-/** At least this many of the latest events are shown. */
+/** The minimum number of lines that the page gives to the latest events. */
 const EVENT_LINES = 3;
 /** Each row of statistics has a name, then numbers, then a chart. These are the widths of the first two parts. */
 const NAME_COLUMNS = 10, FIGURE_COLUMNS = 46;
 
-/** Returns the lines of the window, and how many rows of the table are hidden above the visible ones. */
+/** Render the full-screen page. Returns its lines, and the scroll offset of the table of members. */
 export function drawPage(page: Page, { columns, rows }: Pick<Terminal, "columns" | "rows">, paint: Paint) {
   const { look, history: { news }, silentMs, skipped } = page;
   const top = [
@@ -36,7 +36,7 @@ export function drawPage(page: Page, { columns, rows }: Pick<Terminal, "columns"
     ...figures(page, columns, paint),
     "",
   ];
-  // Four more lines are always needed: the table's headings, two empty lines, and the line that says what to press.
+  // Reserve four lines: one for the table's headings, two empty lines, and the footer with the keyboard help.
   const free = rows - top.length - 4;
   const latest = news.slice(-Math.max(EVENT_LINES, free - look.members.length));
   const room = Math.max(1, free - Math.max(1, latest.length));

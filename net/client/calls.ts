@@ -2,16 +2,16 @@
  * Sends the calls of a client. Each call goes to the node that can serve it best, and to another node if the first one
  * fails.
  *
- * - A node is silent if it owes answers and does not even answer a ping. Its calls are sent again to another node. A
- *   write then keeps its request id and has the flag `again`. This flag tells the new coordinator to check whether the
- *   write was done already.
- * - A read that is only slow is also sent to a second node, within a budget. A slow write is not.
- * - A node that cannot serve a call may be cut off from the others. So the client asks a second node before the call
- *   fails.
+ * - A node counts as unresponsive (`silent`) if it answers neither its calls nor a ping. Its calls are resent to
+ *   another node. A resent write keeps its request id and has the flag `again`, which tells the new coordinator to
+ *   check whether the write was done already.
+ * - A slow read is hedged: it is also sent to a second node, within a budget. Writes are never hedged.
+ * - A node that cannot serve a call may be cut off from the rest of the cluster. So the client asks a second node
+ *   before the call fails.
  * - If there is no other node to ask, the call fails at once, not at its deadline.
  *
- * To save time, a call has no promise and no timer of its own. A single timer, the beat, checks all calls that are
- * under way.
+ * To save time, a call has no promise and no timer of its own. A single periodic timer checks all calls that are
+ * in flight.
  */
 
 import type { RingView } from "../../actors/operator/protocol.ts";
@@ -30,17 +30,17 @@ import { remaining } from "../wire/control_codec.ts";
 import type { Frame } from "../wire/frame.ts";
 import { DONE, FAILED, GOT } from "../wire/messages/requests.ts";
 
-/** Answers to reads and writes. Each one lets the client have more requests under way on that connection. */
+/** The message types that answer reads and writes. Each such answer widens the connection's request window. */
 const COUNTED: ReadonlySet<number> = new Set([GOT.number, DONE.number, FAILED.number]);
 
 /**
- * If a node owes answers and sends nothing for this many times the usual duration of a call, it counts as silent. This
- * time is at least `PATIENCE_MIN_MS` and at most `PATIENCE_MAX_MS`.
+ * The client treats a node as unresponsive if the node has unanswered calls and sends nothing for too long. The limit
+ * is this factor times the usual call latency, clamped between `PATIENCE_MIN_MS` and `PATIENCE_MAX_MS`.
  */
 const PATIENCE = 4;
 const PATIENCE_MIN_MS = 160;
 const PATIENCE_MAX_MS = 1_000;
-/** How often the client asks which members own the partitions. The owners keep changing for a while after a join. */
+/** How often the client fetches the ring again, to learn which members own which partitions now. */
 const RING_MS = 30_000;
 /** If the client's timer fires more than this late, the client assumes that its process was suspended or busy. */
 const HELD_UP_MS = 200;
@@ -57,7 +57,7 @@ export class Calls {
   /** Calls that wait until the client is connected to a node that can serve them. */
   readonly #stranded = new Set<Pending>();
   #last = 0;
-  /** The index of the link that was chosen last. The next choice starts after it, so that the nodes take turns. */
+  /** The index of the connection that was chosen last. The next search starts after it (round robin). */
   #chosen = 0;
   /**
    * Returns the addresses of the nodes that own a key; null if the client does not know them. A request that goes
@@ -68,9 +68,9 @@ export class Calls {
   #askForRingAt = Infinity;
   #beat: Timer | null = null;
   #beatAt = 0;
-  /** Whether the last regular check of the calls came too late by more than {@link HELD_UP_MS}. */
+  /** Whether the periodic timer that checks the calls last fired more than {@link HELD_UP_MS} late. */
   #wasHeldUp = false;
-  /** A node counts as silent if it owes answers, and sends nothing for this many intervals of {@link BEAT_MS}. */
+  /** After this many timer ticks ({@link BEAT_MS}) of silence, a node with unanswered calls counts as unresponsive. */
   #patienceBeats = PATIENCE_MIN_MS / BEAT_MS;
 
   constructor(addresses: readonly string[], settings: ClientSettings) {
@@ -121,9 +121,9 @@ export class Calls {
   }
 
   /**
-   * Choose one of the nodes to which this call was not sent yet: the one with the lowest {@link FITNESS}. Among equal
-   * nodes, prefer one that accepts more calls, then one that owns the key, then the one with the fewest calls under
-   * way. If these are equal, too, the nodes take turns.
+   * Choose a node for a call, among the nodes that have not received this call yet. The criteria are, in this order:
+   * the best health rank ({@link FITNESS}), room for more calls, ownership of the key, and the fewest calls in flight.
+   * Ties are broken by round robin.
    */
   #choose(pending: Pending): Link | null {
     const { open } = this.#links;
@@ -149,7 +149,7 @@ export class Calls {
     return best;
   }
 
-  /** Send a call to a node, or let the call wait for one. If no node is left to ask, ends the call with a failure. */
+  /** Send a call to a node, or queue it until a node is available. Fails the call if no node is left to try. */
   #place(pending: Pending): void {
     const link = this.#choose(pending);
     const isFit = link !== null && this.fitnessOf(link) < FITNESS.silent;
@@ -164,7 +164,7 @@ export class Calls {
     }
   }
 
-  /** Returns the failure of a call that the connected nodes cannot serve; null if no node is connected. */
+  /** Build the `unavailable` failure for a call that no connected node can serve. Null if no node is connected. */
   #refusal(): ClientFailure | null {
     const [link] = this.#links.open;
     return link
@@ -214,8 +214,8 @@ export class Calls {
   }
 
   /**
-   * Called when the client has failed to connect to any node. Requests for keys keep waiting for a node until their
-   * deadline. All other requests are for one particular node, so they fail at once.
+   * Called when the client could not connect to any node. Reads and writes keep waiting for a connection until their
+   * deadline. Ping and admin calls need one particular node, so they fail at once.
    */
   onNoneFound(reason: string): void {
     for (const pending of [...this.#stranded]) {
@@ -243,8 +243,8 @@ export class Calls {
     this.#hedges.observe(now - pending.sentAt);
     link.onServed();
     for (const { link, afterMs } of pending.refusals) link.onFault(now, afterMs);
-    // Some nodes received this call too, but were slower and have not answered yet. Count a fault for each of them,
-    // except for silent nodes, which the client avoids anyway.
+    // Record a fault for each node that also received this call but has not answered yet. Skip nodes that already count
+    // as unresponsive, because the client avoids them anyway.
     for (const slow of pending.awaited) if (this.fitnessOf(slow) < FITNESS.silent) slow.onFault(now, 0);
     this.#finish(pending, outcome);
   }
@@ -260,7 +260,7 @@ export class Calls {
     if (!this.#isHopeful(pending)) this.#place(pending);
   }
 
-  /** Whether an answer may still come: the call was sent to a node that has not answered yet and is not silent. */
+  /** Whether an answer may still come: at least one responsive node has received the call and not answered yet. */
   #isHopeful({ awaited }: Pending): boolean {
     return awaited.some((link) => this.fitnessOf(link) !== FITNESS.silent);
   }
@@ -277,9 +277,9 @@ export class Calls {
   }
 
   /**
-   * End a call with this failure, because no node can serve it. But if a node may still execute a `set`, hold the
-   * failure back until the deadline. Otherwise the caller could write the key again after the failure, and the late
-   * `set` would replace that newer value.
+   * Fail a call that no node can serve. Exception: if the call is a `set` that a node may still execute, report the
+   * failure only at the deadline. If it were reported earlier, the caller could write a newer value, and the delayed
+   * `set` could then overwrite that value.
    */
   #fail(pending: Pending, failure: ClientFailure): void {
     const { call, awaited, isLoose } = pending;
@@ -312,14 +312,14 @@ export class Calls {
   #onBeat(): void {
     this.#beat = null;
     if (this.#links.isClosed) return;
-    // If this process was suspended, answers that came in time are still waiting in the sockets. Skip this check once,
-    // so that the client reads them before it gives up any call.
+    // A very late timer means that this process was suspended, and unread answers may be waiting in the sockets. So
+    // skip one timeout check, to read those answers before any call is failed.
     this.#wasHeldUp = !this.#wasHeldUp && this.#clock.now() - this.#beatAt > BEAT_MS + HELD_UP_MS;
     if (this.#wasHeldUp) return this.#startBeat();
     const patienceMs = Math.min(PATIENCE_MAX_MS, Math.max(PATIENCE_MIN_MS, PATIENCE * this.#hedges.usualMs));
     this.#patienceBeats = patienceMs / BEAT_MS;
-    // If the client is connected to only one node, it has no other node to ask. So give this node the longest time
-    // before it counts as silent.
+    // With only one connected node, the client cannot fail over. So it waits the maximum time before it treats that
+    // node as unresponsive.
     const patienceBeats = this.#links.open.length > 1 ? this.#patienceBeats : PATIENCE_MAX_MS / BEAT_MS;
     for (const link of this.#links.open) link.beat(Math.ceil(patienceBeats / 2));
     const now = this.#clock.now();
@@ -337,7 +337,7 @@ export class Calls {
     if (this.#pending.size > 0) this.#startBeat();
   }
 
-  /** End a call if its time is up. Otherwise send it to another node if that may help. */
+  /** Fail a call that is past its deadline. Send it to another node if its node is unresponsive, or to hedge a read. */
   #look(pending: Pending, now: number): void {
     const { call, awaited, failure } = pending;
     const isSent = awaited.length > 0;

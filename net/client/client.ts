@@ -37,7 +37,7 @@ export class Client implements AsyncDisposable {
   /** The first of the given addresses. {@link Client.ping} and {@link Client.admin} always use this node. */
   readonly address: string;
   readonly #calls: Calls;
-  /** Sends `ping` and `admin` calls to the node at `address`. The same as `#calls` if no other node is used. */
+  /** Sends `ping` and `admin` calls to the node at `address`. If the client uses only that node, this is `#calls`. */
   readonly #operator: Calls;
   readonly #requests: Requests;
   readonly #verbs: Verbs;
@@ -156,9 +156,9 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * List the keys of the whole cluster, in no particular order. A key that exists from the first step of the loop to
-   * its end is returned at least once, and sometimes twice if the cluster is changing. A user gets only keys that he
-   * may read. This reads all keys, or all keys with the `prefix`, so use it only for exports and maintenance.
+   * List the keys of the whole cluster, in no particular order. A key that exists during the whole listing is returned
+   * at least once, and may be returned twice if the cluster is changing. The listing omits keys that the user may not
+   * read. It reads all keys, or all keys with the `prefix`, so use it only for exports and maintenance.
    */
   keys(options: KeysOptions = {}): AsyncIterableIterator<Uint8Array> {
     checkOptions("keys", options);
@@ -170,7 +170,7 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Like {@link Client.keys}, but also tells for each key whether it has a value, items, or both.
+   * Like {@link Client.keys}, but also tells whether each key has a plain value, items (such as hash fields), or both.
    *
    * @ignore
    */
@@ -215,8 +215,8 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Read a key without a promise, for benchmarks and tests. The call waits for no other calls, and is not repeated if
-   * it fails. `done` is called exactly once.
+   * Read a key with a callback instead of a promise, for benchmarks and tests. Unlike `get`, it does not wait for
+   * earlier calls on the same key, and does not retry after a failure. `done` is called exactly once.
    *
    * @ignore
    */

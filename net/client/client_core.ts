@@ -26,7 +26,7 @@ export type ClientCore = typeof CLIENT_CORE;
 export type ClientEnvironment = Pick<Environment, "clock" | "network" | "random">;
 
 export interface ClientSettings {
-  /** Whether the client also uses members whose addresses were not given. */
+  /** Whether the client discovers and uses cluster members beyond the addresses that the caller gave it. */
   readonly discover: boolean;
   /** The client prefers members in this zone. Undefined: it treats all members the same. */
   readonly zone: string | undefined;
@@ -54,10 +54,10 @@ function isDefinite(
   return !isWrite || !isAwaited && !inDoubt;
 }
 
-/** After these failures the client asks a second node: perhaps only the first one cannot reach the replicas. */
+/** Error codes after which the client tries a second node, because the problem may affect only the first node. */
 const DOUBTFUL: ReadonlySet<ClientErrorCode> = new Set(["quorum-unmet", "unavailable", "timeout", "corrupt"]);
 
-/** Whether to return the last of these failures to the caller. Otherwise the client sends the call to another node. */
+/** Given a call's failures so far, returns true to report the last one to the caller, or false to try another node. */
 function isAnswer(failures: readonly ClientFailure[]): boolean {
   const { code } = failures.at(-1)!;
   if (code === "stopping") return false; // other nodes may serve the call

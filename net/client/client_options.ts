@@ -46,7 +46,7 @@ export interface CallOptions {
   readonly timeoutMs?: number;
   /** Aborts the call at once, with code `aborted`. A write may have happened nevertheless. */
   readonly signal?: AbortSignal;
-  /** The W3C `traceparent` of the caller. If it is sampled, nodes add their spans for the call to that trace. */
+  /** The caller's W3C `traceparent` header. If its sampled flag is set, the nodes record this call in that trace. */
   readonly trace?: string;
 }
 
@@ -74,15 +74,15 @@ export interface SetOptions extends CallOptions {
 
 /** Options of `delete`. */
 export interface DeleteOptions extends Omit<SetOptions, "ttlMs" | "expiresAtMs" | "contentType"> {
-  /** The context of an earlier read or write: deletes only the values read or written then. Default: all values. */
+  /** The causal context from an earlier read or write. Only values that it covers are deleted. Default: all values. */
   readonly context?: Uint8Array | null;
 }
 
 /** Options of `put`. */
 export interface PutOptions extends SetOptions {
   /**
-   * The context of an earlier read or write. The new value replaces the values that were read or written there, and
-   * becomes a sibling of all others. Default: the value replaces nothing. `put` also accepts the result of a read
+   * The causal context from an earlier read or write. The new value replaces the values that this context covers, and
+   * becomes a sibling of all other values. Default: the value replaces nothing. `put` also accepts the result of a read
    * instead of options.
    */
   readonly context?: Uint8Array | null;
@@ -106,7 +106,7 @@ export interface KeysOptions extends CallOptions {
 
 /** Options of `Items.range`. `timeoutMs` applies to each page of items, and not to the whole loop. */
 export interface RangeOptions extends CallOptions {
-  /** Begin with the item of this name, or with the next one. Default: begin with the first item. */
+  /** Begin with the first item whose name is equal to or greater than this name. Default: begin with the first item. */
   readonly from?: Bytes;
   /** Stop before the item of this name. Default: continue to the last item. */
   readonly to?: Bytes;

@@ -243,7 +243,7 @@ Deno.test("if a node is stopping, its clients send their calls to another node",
   assertEquals(nodes[1]!.heard("coordinator.put").length, 3);
 });
 
-Deno.test("a request that must not be sent twice still waits for its answer while its node is stopping", async () => {
+Deno.test("a call that is unsafe to repeat does not fail over when its node begins to shut down", async () => {
   const { simulation, nodes } = await cluster(2);
   share(nodes);
   const client = await clientOf(simulation, 1, 2);
@@ -377,7 +377,7 @@ Deno.test("update fails at its deadline at the latest, and at once if a retry ca
   assertEquals(node!.seen.length, before + 2);
 });
 
-Deno.test("the number of open calls is limited, and they all end when the client is closed", async () => {
+Deno.test("a client limits its pending calls, and closing the client ends all of them", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   node!.answers.get = () => null;
   const client = await clientOf(simulation, 1);

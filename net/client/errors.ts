@@ -7,7 +7,7 @@ export type ClientErrorCode =
   | AskErrorCode
   /** No node could be reached in time, or all of them refused the client. */
   | "connect"
-  /** The connection broke before the answer came, and the request must not be sent twice. */
+  /** The connection broke before the answer came. The client did not retry, because that would be unsafe. */
   | "lost"
   /** The caller aborted the call. */
   | "aborted"
@@ -16,7 +16,7 @@ export type ClientErrorCode =
   /** The client was closed. */
   | "closed";
 
-/** The failure of a call, as a value and not as an error. */
+/** The failure of a call as a plain object, which is returned instead of thrown. */
 export type ClientFailure = Omit<Failure, "code"> & { readonly code: ClientErrorCode };
 
 export type Outcome<T> = T | ClientFailure;

@@ -33,7 +33,7 @@ export class GetResult {
     );
   }
 
-  /** The value: the youngest one if there are several, undefined if the key is missing. */
+  /** The key's value, or the most recently written value if there are several. Undefined if the key is missing. */
   get value(): Uint8Array | undefined {
     return this.#youngest?.value;
   }

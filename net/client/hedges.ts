@@ -12,33 +12,33 @@
 
 /** A read that takes less time than this never counts as slow. */
 const LEAST_MS = 15;
-/** Limits how many reads are sent to a second node: on average this many of 100 calls, and at most `BURST` at once. */
+/** The budget for hedged reads: `PERCENT` percent of all calls on average, and at most `BURST` in a burst. */
 const PERCENT = 5;
 const BURST = 10;
-/** How much one slow call raises the estimate, as a share of the estimate. */
+/** Each slow call raises the estimated 99th percentile of the latency by about this fraction. */
 const STEP = 0.1;
 
 /** Measures how long calls take, and keeps the budget for reads that are sent to a second node. */
 export class Hedges {
-  /** The usual duration of recent calls. */
+  /** A moving average of the latency of recent calls. */
   usualMs = 1;
   #slowMs = 2 * LEAST_MS;
   #budget = BURST;
 
-  /** Record how long a call took. If no answer came, this is the time until the client gave up. */
+  /** Record how long a call took. For a call without an answer, pass the time until the client gave up. */
   observe(elapsedMs: number): void {
     this.#slowMs *= 1 + STEP * (elapsedMs > this.#slowMs ? 0.99 : -0.01);
-    // The average rises faster than it falls. So if all nodes become slow, the client soon waits longer for answers.
+    // The average latency rises faster than it falls, so that the client adapts quickly if all nodes become slow.
     this.usualMs += (elapsedMs - this.usualMs) / (elapsedMs > this.usualMs ? 4 : 8);
     this.#budget = Math.min(BURST, this.#budget + PERCENT / 100);
   }
 
-  /** A read that takes longer than this is slow. */
+  /** A read that takes longer than this counts as slow, and may also be sent to a second node. */
   get slowMs(): number {
     return Math.max(LEAST_MS, this.#slowMs);
   }
 
-  /** Whether a slow read may also be sent to a second node now. If so, counts it against the limit for such reads. */
+  /** Take one token from the budget for sending slow reads to a second node. Returns false if no token is left. */
   take(): boolean {
     if (this.#budget < 1) return false;
     this.#budget--;

@@ -108,7 +108,7 @@ export class Items {
   }
 }
 
-/** Returns the smallest bytes that are greater than all bytes with this prefix. Null if there are none. */
+/** Returns the exclusive upper bound of all byte strings that start with `prefix`. Null if there is no such bound. */
 function after(prefix: Uint8Array): Uint8Array | null {
   const length = prefix.findLastIndex((byte) => byte < 0xff) + 1;
   if (length === 0) return null;

@@ -7,28 +7,28 @@ import type { About, Facts } from "../../actors/node/facts.ts";
 import { readMessage } from "../wire/messages/message.ts";
 import type { Window } from "../wire/window.ts";
 
-/** While calls are under way, the client checks its calls and nodes this often. */
+/** How often the client checks for slow calls and silent nodes, while calls are under way. */
 export const BEAT_MS = 20;
-/** The client closes a connection if the node owes answers but sends nothing for this many times {@link BEAT_MS}. */
+/** The client closes a connection if it waits for an answer during this many checks (3 s), and receives nothing. */
 const GIVE_UP_BEATS = 3_000 / BEAT_MS;
 
-/** The client avoids a node that was too slow, or failed where another node succeeded, this many times in a row. */
+/** After this many slow or failed calls in a row, the client avoids a node for a while. */
 const MOST_FAULTS = 3;
 /** How long a node with too many faults is avoided. Each further fault doubles the time, up to `REST_MAX_MS`. */
 const REST_MIN_MS = 1_000;
 const REST_MAX_MS = 30_000;
-/** If a node needs longer than this to refuse a call, it is avoided for ten times as long as the refusal took. */
+/** If a node takes longer than this to refuse a call, the client avoids it for ten times the duration of that call. */
 const LATE_MS = 500;
 
 /** How usable a node is, as a number. The client prefers nodes with a lower number. */
 export const FITNESS = {
   /** No problem with the node is known. */
   fit: 0,
-  /** No problem is known, but the node is outside the client's zone, and that zone has members. */
+  /** The node works, but it is outside the client's zone. Used only if the client's zone has nodes of its own. */
   far: 1,
   /** The client avoids the node for a while, because it was too slow or failed to serve recent calls. */
   resting: 2,
-  /** The node owes answers and sends nothing. */
+  /** The node has unanswered calls, and has sent nothing for a while. */
   silent: 3,
   /** The node says that it cannot serve requests for keys. */
   refusing: 4,
@@ -36,13 +36,13 @@ export const FITNESS = {
 
 /** The client's connection to a node after the handshake, and what the client knows about the node. */
 export class Link {
-  /** The number of calls that the node has received and not answered yet. */
+  /** The number of calls that the client has sent to the node, and that are not answered yet. */
   inFlight = 0;
   /** The client sends no more calls to the node, and closes the connection after the last answer. */
   isRetired = false;
   /** The client disconnects from this node as soon as it is connected to enough other nodes. */
   isTemporary = false;
-  /** How many of the client's periodic checks in a row found that the node owed answers and had sent nothing. */
+  /** The number of consecutive periodic checks in which the node was silent although the client expected an answer. */
   #quietBeats = 0;
   #heardAt = 0;
   #faults = 0;
@@ -79,12 +79,12 @@ export class Link {
     return this.about.clusterId ?? this.node.clusterId;
   }
 
-  /** Whether as many calls are under way as the node accepts at the same time. */
+  /** Whether the number of unanswered calls has reached the limit for this node. */
   get isFull(): boolean {
     return this.inFlight >= this.window.size;
   }
 
-  /** Returns a number from {@link FITNESS}. A node that has sent nothing during `patienceBeats` checks is `silent`. */
+  /** Returns how usable the node is. It counts as `silent` after `patienceBeats` periodic checks without an answer. */
   fitness(nowMs: number, patienceBeats: number): number {
     if (this.about.refusing !== null) return FITNESS.refusing;
     const isQuiet = this.#quietBeats >= patienceBeats && this.channel.aliveAt <= this.#heardAt;
@@ -92,9 +92,9 @@ export class Link {
   }
 
   /**
-   * Called every {@link BEAT_MS} while calls are under way. If the node has sent nothing during `pingBeats` such
-   * checks, the client pings it. Checks are counted, not milliseconds: a suspension of this process counts as only one
-   * check, so the client can still read the answers that came in the meantime.
+   * Check whether the node still answers, and ping it after `pingBeats` checks without an answer. Runs every
+   * {@link BEAT_MS} while calls are under way. The client counts checks instead of elapsed time, so that it does not
+   * blame the node when the client's own process was suspended.
    */
   beat(pingBeats: number): void {
     const { aliveAt } = this.channel;

@@ -21,7 +21,7 @@ import { readMessage } from "../wire/messages/message.ts";
 
 /** The most nodes to which a client is connected at the same time. */
 const MOST_LINKS = 3;
-/** The head start: how long a node has to answer before the next one is tried, too. */
+/** How long the client waits for a node to answer before it also tries to connect to the next node. */
 const HEAD_START_MS = 100;
 /** The longest pause between attempts to connect while a call waits for a node. Each failure doubles the pause. */
 const NEEDED_MAX_MS = 500;
@@ -37,7 +37,7 @@ export class Links {
   #near: ReadonlySet<string> = new Set();
   /** Maps each address that is being tried to its connection; null until the connection is open. */
   readonly #trying = new Map<string, Channel | null>();
-  /** Addresses that are not tried, because the client is connected to their nodes at other addresses. */
+  /** Other addresses of nodes to which the client is already connected. The client does not try these addresses. */
   readonly #aliases = new Set<string>();
   /** The client uses only nodes of this cluster. Null until a connected node can serve requests. */
   #clusterId: string | null = null;
@@ -53,7 +53,7 @@ export class Links {
 
   constructor(readonly given: readonly string[], readonly settings: ClientSettings, readonly calls: Calls) {}
 
-  /** Why the client is connected to no node. */
+  /** The reason why the client has no connection to any node, for error messages. */
   get whyNone(): string {
     return this.#whyNone ?? `${this.given.join(", ")} cannot be reached`;
   }
@@ -73,12 +73,12 @@ export class Links {
     return null;
   }
 
-  /** Whether a node is outside the client's zone, although that zone has members. */
+  /** Whether a node is outside the client's zone. Always false if no member is in the client's zone. */
   isFar(address: string): boolean {
     return this.#near.size > 0 && !this.#near.has(address);
   }
 
-  /** Search for more nodes if too few are connected, except right after a search. `isNeeded`: calls wait for a node. */
+  /** Connect to more nodes if too few are connected, with backoff. `isNeeded` is true if calls wait for a node. */
   search(isNeeded: boolean): void {
     if (this.isSearching || this.isClosed || !this.#isShort("all") && !this.#isShort("near")) return;
     const pauseMs = Math.min(isNeeded ? NEEDED_MAX_MS : SPARE_MAX_MS, BEAT_MS * 2 ** this.#fruitless) *
@@ -89,7 +89,7 @@ export class Links {
     const isWanted = (address: string) =>
       this.#isShort("all") || this.#near.has(address) && this.#isShort("near");
     void this.#tryAll(this.#candidates(), isWanted).then((attempts) => {
-      // An attempt to reach a slow node may still run. The search has failed only if all attempts fail.
+      // Some connection attempts may still be running. Report that no node was found only after all have failed.
       if (attempts.length > 0) void Promise.any(attempts).catch((error) => this.#onNoneFound(error));
       this.isSearching = false;
       this.#fruitless = this.open.length > before ? 0 : Math.min(16, this.#fruitless + 1);
@@ -155,7 +155,7 @@ export class Links {
     );
   }
 
-  /** Try to connect to each address for which `isWanted` is true, in order. Returns the attempts; some may run on. */
+  /** Try to connect to each address that `isWanted` accepts, in order. The returned attempts may still be running. */
   async #tryAll(addresses: readonly string[], isWanted: (one: string) => boolean): Promise<Promise<void>[]> {
     const attempts: Promise<void>[] = [];
     for (const address of addresses) {
@@ -201,8 +201,8 @@ export class Links {
       channel.close(problem);
       throw new NetworkError("failed", problem);
     }
-    // Many clients may be given the same first address. So that they do not all stay on that node, a client keeps it
-    // only with the probability `MOST_LINKS` / number of nodes to choose from.
+    // Many clients may be configured with the same first address. To spread them over the cluster, a client keeps its
+    // first connection only with the probability `MOST_LINKS` / number of candidate nodes.
     const equals = this.#near.has(node.address) ? this.#near.size : this.#known.length;
     const isChosen = this.open.length > 0 || random.next() * equals < MOST_LINKS;
     link.isTemporary = !isChosen;
@@ -216,7 +216,7 @@ export class Links {
     this.calls.onChange();
   }
 
-  /** Returns how dispensable a connection is. If there are too many, the one with the highest number is closed. */
+  /** Rank a connection: higher is worse. If the client has too many connections, it closes the worst one. */
   #worthOf(link: Link): number {
     return this.calls.fitnessOf(link) + (link.isTemporary ? 0.5 : 0);
   }
@@ -239,7 +239,7 @@ export class Links {
       this.#members = members.map(({ address }) => address);
       if (this.#members.length > MOST_LINKS && this.#members.join() !== before) this.calls.onMembers();
     }
-    // A node with an older protocol version reports no zones. Then keep the zones that other nodes have reported.
+    // A node with an older protocol version reports no zones. In that case, keep the zones that other nodes reported.
     const { zone: own } = this.settings;
     if (own === undefined || members.every(({ zone }) => zone === "")) return;
     const near = members.filter(({ zone }) => zone === own).map(({ address }) => address);
@@ -250,7 +250,7 @@ export class Links {
     if (frame.message !== ABOUT.number) return this.calls.onAnswer(link, frame);
     const before = link.clusterId;
     link.about = readMessage(ABOUT, frame);
-    // If the node has joined another cluster, the client follows it.
+    // If the node has moved from the client's cluster to another cluster, the client switches to that cluster too.
     if (before === this.#clusterId) this.#clusterId = link.clusterId;
     const problem = this.#learn(link);
     if (problem !== null) link.channel.close(problem);
@@ -267,7 +267,7 @@ export class Links {
 
 const CLOSED = "the client is closed";
 
-/** Returns why each attempt to connect failed, for people. If `error` is a bug, throws it again. */
+/** Returns the reasons of all failed connection attempts as one text. Rethrows `error` if it comes from a bug. */
 function reasonsOf(error: unknown): string {
   if (!(error instanceof AggregateError)) throw error;
   return error.errors.map(reasonOf).join("; ");

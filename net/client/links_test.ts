@@ -40,7 +40,7 @@ async function settled(simulation: Simulation, ...nodes: readonly number[]): Pro
   return client;
 }
 
-Deno.test("one client spreads its calls over three nodes, and many clients together over all nodes", async () => {
+Deno.test("in a cluster of nine nodes, each client uses three, and many clients together use all nine", async () => {
   const { simulation, nodes } = await cluster(9);
   const client = await settled(simulation, 1, 2, 3, 4, 5, 6, 7, 8, 9);
   for (const node of nodes) node.seen.length = 0;
@@ -139,7 +139,7 @@ Deno.test("if a client knows only one node, an error of that node ends the call 
   await simulation.complete(client.get("k"));
 });
 
-Deno.test("if a client's only node joins a cluster and then hangs, the client uses other members", async () => {
+Deno.test("if the only node that a client knows joins a cluster and hangs, the client uses other members", async () => {
   const { simulation, nodes } = await cluster(3);
   const [node, { facts: { clusterId } }] = nodes as [TestNode, TestNode];
   const { about } = node;

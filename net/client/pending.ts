@@ -22,10 +22,10 @@ type CallKind = "read" | "write" | "set" | "once";
 export interface Call<T extends { readonly ok: true }> {
   /** When the call ends at the latest, on the client's clock. */
   readonly deadline: number;
-  /** The client prefers nodes that own this key. Null if the request is not for a key. */
+  /** The key of the request; null if it has none. The client prefers to send the request to a replica of this key. */
   readonly key: Uint8Array | null;
   readonly kind: CallKind;
-  /** Send the call. Returns false if it is too large or the channel is closed. `again`: a node may have executed it. */
+  /** Send the call. Returns false if it is too large or the channel is closed. `again` marks a possible duplicate. */
   send(channel: Channel, header: Header, again: boolean): boolean;
   read(frame: Frame): T | ClientFailure;
   done(outcome: T | ClientFailure): void;
@@ -49,7 +49,7 @@ export class Pending {
   inDoubt = false;
   /** Whether a connection broke before its node answered this call. */
   isLoose = false;
-  /** A failure that is reported only at the deadline, because until then a node may still execute this `set`. */
+  /** The failure of a `set` call. It is held back until the deadline, because a node may still execute the write. */
   failure: ClientFailure | null = null;
 
   constructor(
@@ -58,7 +58,7 @@ export class Pending {
     readonly call: Call<{ readonly ok: true }>,
   ) {}
 
-  /** Whether this node has answered the call with a failure, or still owes the answer. */
+  /** Whether the call was already sent to the node of `link`: its answer is outstanding, or was a failure. */
   wasSentTo(link: Link): boolean {
     return this.awaited.includes(link) || this.refusals.some((refusal) => refusal.link === link);
   }

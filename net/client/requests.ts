@@ -1,4 +1,4 @@
-/** How requests are sent and answers are read. Outcomes go to callbacks, because promises take more time. */
+/** Sends the client's requests and decodes the answers. Outcomes go to callbacks, which are faster than promises. */
 
 import type { Failure, GetSuccess, PutSuccess } from "../../actors/coordinator/protocol.ts";
 import type { ItemsRequest, Listed, ListedItems, ListRequest } from "../../actors/listing/protocol.ts";
@@ -29,7 +29,7 @@ import { DONE, FAILED, GET, GOT, PUT, type PutBody } from "../wire/messages/requ
 export type Done<T> = (outcome: Outcome<T>) => void;
 
 export interface WriteOptions extends PutOptions {
-  /** Replace every write that was acknowledged before. Cannot be combined with `context`. */
+  /** Overwrite all acknowledged values of the key, without reading them first. Cannot be combined with `context`. */
   readonly replace?: boolean;
 }
 
@@ -79,7 +79,7 @@ export class Requests {
     };
   }
 
-  /** Send a write. If another node may have done it already, the message has the flag `again`. */
+  /** Send a write. A retry carries the flag `again` if an earlier attempt may have been executed. */
   put(body: PutBody | ClientFailure, options: CallOptions, done: Done<PutSuccess>): void {
     if ("code" in body) return done(body);
     return this.#submit(this.calls, options, {

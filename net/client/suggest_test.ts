@@ -34,7 +34,7 @@ Deno.test("edit distance: planted bug: a distance that counts a swap as two edit
   assert(fc.check(forgetful, { numRuns: 5000 }).failed);
 });
 
-Deno.test("nearest: it corrects typing errors, completes beginnings, and ignores unrelated words", () => {
+Deno.test("nearest() suggests a known word for a typo or a prefix, and nothing for an unrelated word", () => {
   const known = ["server", "join-cluster", "put", "get", "del", "status", "cluster-state"];
   assertEquals(nearest("stauts", known), "status");
   assertEquals(nearest("PUT", known), "put");

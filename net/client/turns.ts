@@ -1,6 +1,6 @@
 /**
- * The order of one client's calls on the same key. A write waits for all earlier calls, and a read for earlier writes.
- * Otherwise two updates that a program starts together would both read the old value, and one change would be lost or
+ * Orders the calls that one client makes on the same key. A write waits for all earlier calls, and a read waits for
+ * earlier writes. Otherwise two concurrent updates would both read the old value, and one change would be lost or
  * become a sibling.
  */
 

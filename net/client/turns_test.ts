@@ -15,7 +15,7 @@ function line(...kinds: readonly TurnKind[]): { turns: Turns; begun: string[]; w
   return { turns, begun, withdraw };
 }
 
-Deno.test("on one key, a client runs reads together and writes alone, and starts all calls in order", () => {
+Deno.test("a client starts the calls for one key in order; reads may overlap, but a write runs exclusively", () => {
   const { turns, begun } = line("read", "read", "write", "read", "read", "write");
   assertEquals(begun, ["read0", "read1"]);
   turns.end("k", "read");

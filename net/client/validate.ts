@@ -6,7 +6,7 @@ import { isContentType } from "../../actors/objects/object.ts";
 import { readStoredKey } from "../../actors/objects/stored_key.ts";
 import { definitely } from "./errors.ts";
 
-/** `stored` is a key as the cluster stores it; see `actors/objects/stored_key.ts`. */
+/** Check the format and size of a key in its internal encoding, which `actors/objects/stored_key.ts` describes. */
 export function validateKey(stored: Uint8Array): Failure | null {
   const read = readStoredKey(stored);
   if (read === null) return definitely("bad-request", "the key of an item is not valid");
@@ -16,7 +16,7 @@ export function validateKey(stored: Uint8Array): Failure | null {
     (item === undefined ? null : validateSize("name of the item", item.name, LIMITS.keyBytes));
 }
 
-/** Null is valid, because a delete has no value. */
+/** Check the size of a value. Null is valid: it stands for a delete. */
 export function validateValue(value: Uint8Array | null): Failure | null {
   return value && validateSize("value", value, LIMITS.valueBytes);
 }
@@ -26,7 +26,7 @@ function validateSize(name: string, { length }: Uint8Array, limitBytes: number):
   return definitely("too-large", `the ${name} has ${length} bytes, the limit is ${limitBytes}`);
 }
 
-/** The option must be a whole number from 1 to `most`, or absent. */
+/** Check that the option `name` is an integer from 1 to `most`, or is absent. */
 export function validateCount(name: string, count: number | undefined, most: number): Failure | null {
   if (count === undefined || Number.isInteger(count) && count >= 1 && count <= most) return null;
   return definitely("bad-request", `${name} = ${count}: expected a whole number from 1 to ${most}`);
@@ -37,7 +37,7 @@ export function validateContentType(contentType: string | undefined): Failure | 
   return definitely("bad-request", "a content type has 1 to 255 printable characters of ASCII");
 }
 
-/** A timeout over the limit is valid: the call then uses the limit. */
+/** Check that a timeout is positive. A timeout above the maximum is no error: it is lowered to the maximum later. */
 export function validateTimeout(timeoutMs: number | undefined): Failure | null {
   if (timeoutMs === undefined || timeoutMs > 0) return null;
   return definitely("bad-request", `timeoutMs = ${timeoutMs}: expected more than 0`);

@@ -1,6 +1,6 @@
 /**
- * The calls of a client. Calls on the same key take turns. If a call fails with a temporary error, it is repeated until
- * its deadline. A failed call resolves to its failure, and throws no error.
+ * Runs the calls of a client. Conflicting calls on the same key run one after the other. A call that fails with a
+ * temporary error is retried until its deadline. A failed call resolves to its failure, and does not throw.
  */
 
 import type { GetSuccess, PutSuccess } from "../../actors/coordinator/protocol.ts";
@@ -29,17 +29,17 @@ import { type Requests, timeoutOf, type WriteOptions } from "./requests.ts";
 import { validateTimeout } from "./validate.ts";
 import { type TurnKind, Turns } from "./turns.ts";
 
-/** Makes one value of all values of a key; see `Client.update`. */
+/** A function that merges the current values of a key into one new value; see `Client.update`. */
 export type Merge = (values: readonly Uint8Array[], found: GetResult) => Bytes | null | undefined;
 
 /** A request for one page of a listing, without the fields that `#list` adds. */
 type Page<T> = Omit<T, "most" | "timeoutMs">;
 
-/** Requests are retried after these errors. That includes `timeout`: a node that was suspended may report it early. */
+/** Requests are retried after these errors. `timeout` is included because a node may report it before the deadline. */
 const PASSING: ReadonlySet<ClientErrorCode> = new Set(["overloaded", "ring-changing", "timeout"]);
 /** After `too-many-siblings`, an update reads the key again and replaces all siblings. */
 const PASSING_FOR_UPDATE: ReadonlySet<ClientErrorCode> = new Set([...PASSING, "too-many-siblings"]);
-/** A listing is also repeated after `quorum-unmet` and `unavailable`, so that it continues when a node restarts. */
+/** The errors after which a listing is retried. The two extra codes let a listing survive the restart of a node. */
 const PASSING_FOR_LIST: ReadonlySet<ClientErrorCode> = new Set([...PASSING, "quorum-unmet", "unavailable"]);
 const RETRY_MIN_MS = 10;
 const RETRY_MAX_MS = 500;
@@ -60,11 +60,11 @@ export class Verbs {
     return this.#inTurn(key, "write", options, PASSING, writer);
   }
 
-  /** Read a key, merge its values, and write the result. If nothing is written, returns the context of the read. */
+  /** Read a key, merge its values, and write the result. If `merge` returns undefined, returns the read's context. */
   update(key: Uint8Array, merge: Merge, options: UpdateOptions): Promise<Outcome<PutSuccess>> {
     const { ttlMs, r, ...shared } = options;
     return this.#inTurn<PutSuccess>(key, "write", options, PASSING_FOR_UPDATE, (deadline) => {
-      /** Writes the merged value. Null if the client must read the key and merge its values first. */
+      /** The function that writes the merged value. Null until the key is read and its values are merged. */
       let write: (() => Promise<Outcome<PutSuccess>>) | null = null;
       return async () => {
         if (write === null) {
@@ -129,7 +129,7 @@ export class Verbs {
         )
       );
       if (outcome.ok) return outcome;
-      // If the time is up, report why the earlier attempts failed.
+      // After a timeout, report the failure of an earlier attempt if there is one, because it says more.
       return reason = outcome.code === "timeout" ? reason ?? outcome : outcome;
     });
   }
@@ -202,8 +202,9 @@ export class Verbs {
   }
 
   /**
-   * Wait until the callback given to `start` is called (`done`), the time `until` has come (`late`), or the caller
-   * aborts (`aborted`). `start` returns a function that cancels the wait, or null if there is nothing to wait for.
+   * Wait for an event. Resolves to `done` when the event happens, to `late` at the time `until`, and to `aborted` if
+   * the caller aborts. `start` registers a callback for the event and returns a cancel function, or null to skip the
+   * wait.
    */
   #wait(
     until: number,
@@ -234,7 +235,7 @@ function refusePromise(merged: unknown): void {
   throw new TypeError("merge must not be async: it has to return the new value, not a promise of it");
 }
 
-/** An updated value expires as the caller says, or when the last of the replaced values would have expired. */
+/** Returns the expiry of an updated value: `ttlMs` if given, otherwise the latest expiry of the replaced values. */
 function lifetimeOf(
   { expiresMs }: GetResult,
   ttlMs: number | null | undefined,
@@ -245,7 +246,7 @@ function lifetimeOf(
   return latest > 0 && latest < Infinity ? { expiresAtMs: latest } : {};
 }
 
-/** Returns the content type of an updated value: that of the replaced values, if it is the same for all. */
+/** Returns the content type for an updated value. The old type is kept if all replaced values have the same type. */
 function typeOf({ contentTypes: [first = null, ...others] }: GetResult): Pick<WriteOptions, "contentType"> {
   return first === null || others.some((type) => type !== first) ? {} : { contentType: first };
 }

@@ -262,7 +262,7 @@ Deno.test("an unknown option is refused, and the error suggests the option that 
   assertEquals(node!.seen, []);
 });
 
-Deno.test("the result of a read can be passed as the options of `put` and `delete`, and is refused by `set`", async () => {
+Deno.test("`put` and `delete` accept a read result as their options and use its context; `set` refuses a read result", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   node!.answers.get = () => found({ text: "old" });
   const client = await clientOf(simulation, 1);

@@ -25,27 +25,30 @@ import { Recovery } from "./recovery.ts";
 
 export type { ClusterOptions };
 
-/** A test writes little, so a simulated node reserves little disk space. */
+/** The disk space that a simulated node reserves. It is small because tests write little data. */
 const SIMULATED_RESERVE_BYTES = 16 * 1024;
 
 /** How long a task of {@link Cluster.run} may take by default, in simulated time. */
 const RUN_LIMIT_MS = 3_600_000;
-/** Sleeps of at least this length do not count towards a task's time limit. Shorter ones do, so polling loops end. */
+/**
+ * Sleeps this long or longer do not count towards a task's time limit. Shorter sleeps count, so that an endless polling
+ * loop still times out.
+ */
 const LONG_SLEEP_MS = 60_000;
-/** {@link Cluster.run} rejects if, for this long, nothing was scheduled that could let its task continue. */
+/** {@link Cluster.run} considers its task stuck and rejects if the task has had no pending event for this long. */
 const IN_VAIN_MS = 600_000;
 /** How often {@link Cluster.run} checks whether its task is stuck or has exceeded its time limit. */
 const LOOK_MS = 10_000;
 /** Two simulated machines that run no node. They provide the clocks for {@link Cluster.sleep} and for faults. */
 const SLEEPER = "sleeper", NEMESIS = "nemesis";
-/** Simulations use fewer partitions than the default of 256, with which anti-entropy would take half of their time. */
+/** The number of partitions in a simulation. With the default of 256, anti-entropy would take half of the run time. */
 const SIMULATED_PARTITIONS = 64;
 
 /** How many of the last faults an error message lists. */
 const MOST_TROUBLES = 30;
-/** Random faults are planned for this much simulated time at once. */
+/** Random faults are generated in batches. Each batch covers this much simulated time. */
 const FAULTS_MS = 600_000;
-/** If not every node serves after this much simulated time, {@link Cluster.heal} rejects. */
+/** {@link Cluster.heal} rejects if a node still does not serve requests after this much simulated time. */
 const HEAL_LIMIT_MS = 60_000;
 
 const LEVELS: readonly string[] = ["debug", "info", "warn", "error", "silent"];
@@ -67,13 +70,13 @@ export class Cluster implements AsyncDisposable {
   readonly #directory: string | null;
   readonly #store: string;
   readonly #machines: Machine[] = [];
-  /** Whether each node starts with all others as seeds, so that nodes whose addresses changed find each other. */
+  /** Whether a starting node gets the addresses of all other nodes as seeds. Needed after addresses have changed. */
   #isSeeded = false;
   readonly #nemesis: Nemesis | null;
   #isTroubled = false;
   #isRunning = false;
   #clients = 0;
-  /** The sum of the long sleeps in the task of {@link Cluster.run}; see {@link LONG_SLEEP_MS}. */
+  /** The total time that the running task has spent in long sleeps. It does not count towards the task's time limit. */
   #longSleepsMs = 0;
 
   /** @ignore */
@@ -160,7 +163,7 @@ export class Cluster implements AsyncDisposable {
     return node;
   }
 
-  /** Connect a client to the nodes with the indexes `to`, and to no others. Without `to`: to all running nodes. */
+  /** Connect a client to all running nodes. If `to` is given, the client uses only the nodes with these indexes. */
   async connect(options: ConnectOptions & { readonly to?: readonly number[] } = {}): Promise<Client> {
     this.#mustRun("connect");
     const { to, ...rest } = options;
@@ -312,7 +315,7 @@ export class Cluster implements AsyncDisposable {
     await sleep(clock, ms);
   }
 
-  /** Throw if no task runs in the simulation: its time stands still then, and the call would never end. */
+  /** Throw if called outside `run()`, where simulated time stands still and the call would never end. */
   #mustRun(call: string): void {
     if (this.simulation === null || this.#isRunning) return;
     throw new Error(`${call} must be called within run(), because simulated time passes only there`);
@@ -336,12 +339,12 @@ export class Cluster implements AsyncDisposable {
       async (index) => mustStart(await this.#nemesis?.restart(index, HEAL_LIMIT_MS)),
     );
     mustStart(await this.#nemesis?.heal(HEAL_LIMIT_MS, async () => void await recovery.restartPoisoned()));
-    // A connection that a fault has broken counts as open until the other node has been silent for this long.
+    // Wait until the nodes notice the connections that faults have broken. They notice only after this much silence.
     if (this.simulation !== null) await this.sleep(LIMITS.peerMuteMs);
     await recovery.untilServing(HEAL_LIMIT_MS);
   }
 
-  /** Cause the faults in the options. A timetable runs only once. Random faults go on until the cluster is healed. */
+  /** Inject the configured faults. Faults with fixed times happen once. Random faults go on until `heal()`. */
   async #trouble(): Promise<void> {
     const { faults = [], nodes = 3 } = this.#options;
     const kinds = faults.filter((fault) => typeof fault === "string");

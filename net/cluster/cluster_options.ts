@@ -20,7 +20,7 @@ export interface ClusterOptions {
   readonly machines?: number;
   /** Options of every node. The cluster chooses ports and paths itself. */
   readonly node?: Omit<NodeOptions, "host" | "port" | "advertise" | "seeds">;
-  /** Only for denamo's own tests: replaces decisions of the nodes (`NodeCores`), to simulate bugs. */
+  /** Only for denamo's own tests: faulty replacements for functions of the nodes (`NodeCores`), to simulate bugs. */
   readonly cores?: object | ((index: number) => object);
   /** Options of every client. */
   readonly client?: Omit<ConnectOptions, "environment">;
@@ -30,7 +30,7 @@ export interface ClusterOptions {
   readonly onMessage?: (message: SeenMessage) => void;
 }
 
-/** A fault begins within the first simulated day, and lasts for a day at most. */
+/** The upper limit for the start time of a fault and for its duration: one simulated day. */
 const MOST_MS = 24 * 3_600_000;
 
 export function validateOptions({ nodes = 3, machines = nodes, seed, faults }: ClusterOptions): void {

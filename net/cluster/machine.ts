@@ -32,9 +32,9 @@ export class Machine {
   #starts = 0;
   #isStopping = false;
   #isLost = false;
-  /** A copy of the disk from the time when this member was first killed. The fault `restore` goes back to this copy. */
+  /** A snapshot of the disk, taken when this member was first killed. The fault `restore` resets the disk to it. */
   #backup: DiskSnapshot | null = null;
-  /** A backup of the node's journal, for {@link Machine.repair}. Null until the node is a member. */
+  /** A backup of the node's journal (its identity and ring), to repair damage. Null until the node is a member. */
   #journal: DiskSnapshot | null = null;
 
   /** @param store the directory of the node's store, on the disk of the machine */
@@ -81,7 +81,7 @@ export class Machine {
     }
   }
 
-  /** Kill the node's process, unless the node was started again after its start number `starts`. */
+  /** Kill the node's process, unless it was restarted meanwhile. `starts` is the start count that the caller saw. */
   #endProcess(starts: number): void {
     if (this.#starts === starts) this.cluster.simulation!.killNode(this.name);
   }
@@ -99,7 +99,7 @@ export class Machine {
     return hasStopped;
   }
 
-  /** End the node's process, with a power cut if `power` is true. Does nothing if the node should not run. */
+  /** Kill the node's process, with a power cut if `power` is true. Ignores a node that is not meant to be running. */
   kill(power: boolean): void {
     if (!this.shouldRun) return;
     this.isWanted = true;
@@ -119,7 +119,7 @@ export class Machine {
     this.#isStopping = false;
   }
 
-  /** Switch the node to the other one of its two addresses. This takes effect when the node next starts. */
+  /** Change the node's port, which alternates between two numbers. This takes effect when the node next starts. */
   move(): void {
     this.port += this.moves++ % 2 === 0 ? MOVED_PORTS : -MOVED_PORTS;
   }
@@ -129,7 +129,7 @@ export class Machine {
     this.#journal = new Map([...this.disk.snapshot()].filter(([path]) => isWithin(path, JOURNAL)));
   }
 
-  /** Let the faults `wipe`, `restore` and `bit-rot` delete, replace or damage files. The node must be down. */
+  /** Damage a stopped node's disk: `wipe` deletes the store, `restore` reverts the disk, `bit-rot` flips bits. */
   harm({ kind, amount }: Fault, random: SimulatedRandom): void {
     if (kind === "wipe") this.#replace(this.store, new Map());
     if (kind === "restore" && this.#backup !== null) this.disk.restore(this.#backup);
@@ -142,7 +142,7 @@ export class Machine {
     }
   }
 
-  /** Repair damaged files as the node's error `message` asks. Returns what was done; null if nothing was to be done. */
+  /** Follow the repair advice in the error `message` of a failed start. Returns the action taken, or null. */
   repair(message: string): string | null {
     if (message.includes("move it away")) {
       const isOfHints = message.includes(`${HINTS}/`);

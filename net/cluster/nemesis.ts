@@ -54,7 +54,7 @@ export type Trouble = {
   /** The indexes of the affected nodes. */
   readonly nodes: readonly number[];
   readonly what: string;
-  /** The fault that began. Absent if the entry is about something else. */
+  /** The fault whose start this log entry records. Absent for other entries, such as a completed join. */
   readonly fault?: Fault;
 };
 
@@ -68,7 +68,7 @@ export class Nemesis {
   readonly #lost = new Set<Machine>();
   #cuts: ReadonlyMap<string, Way> = new Map();
 
-  /** The first `founders` of the nodes are members from the start. */
+  /** @param founders how many of `nodes`, counted from the first, form the initial cluster */
   constructor(
     readonly cluster: Cluster,
     readonly nodes: readonly Machine[],
@@ -104,8 +104,9 @@ export class Nemesis {
   }
 
   /**
-   * End all faults, start all nodes that should run, and remove lost members. Resolves to false if this takes too long.
-   * If a lost member cannot be removed, calls `repairNodes` and tries again: some nodes may run, but be unable to vote.
+   * End all faults, start all nodes that should run, and remove the members whose machines are lost for good. If a
+   * removal fails, calls `repairNodes` and retries, because a broken node may be unable to vote for the removal.
+   * Resolves to false after `limitMs`.
    */
   async heal(limitMs: number, repairNodes: () => Promise<void>): Promise<boolean> {
     this.stop();
@@ -121,7 +122,7 @@ export class Nemesis {
     return true;
   }
 
-  /** Kill a node and start it again, after repairing damaged files. Resolves to false if that takes too long. */
+  /** Kill a node and restart it. If it fails to start, repair its files. Resolves to false if this takes too long. */
   async restart(index: number, limitMs: number): Promise<boolean> {
     this.nodes[index]!.kill(false);
     return await this.#untilUp(limitMs);
@@ -151,11 +152,11 @@ export class Nemesis {
       ? this.nodes.filter((node) => node.shouldRun)
       : fault.nodes.flatMap((index) => this.nodes[index] ?? []);
     if (nodes.length === 0 && on !== "all") return;
-    // Skip the fault if a node has not joined yet: it has no data to lose, and no backup of its journal for a repair.
+    // Skip a fault that destroys data if an affected node has not joined yet: that node has no backup for a repair.
     if (loses && !losersOf({ kind, nodes }).every((node) => node.isMember)) return;
     if (kind === "ring" && this.nodes.length < 4) return; // in a ring of up to 3 nodes, there is no link to cut
     this.#say(nodes, describeFault(fault), fault);
-    // Count the fault, unless the simulated network or disk counts faults of its kind itself.
+    // Add the fault to the statistics. Some kinds are left out, because the simulated network or disk counts them.
     if (unit !== "chance" && kind !== "delay" && kind !== "no-space") this.#world.countFault(kind);
     if (kind === "crash") return this.#crash(nodes[0]!, random);
     if (isMembership) return await this.#change(kind, nodes[0]!, nodes[1]);
@@ -212,7 +213,7 @@ export class Nemesis {
 
   #repair(node: Machine, error: unknown): void {
     this.#say([node], `does not start: ${error instanceof Error ? error.message : error}`);
-    // While a fault makes reads fail, the files may be intact, so do not repair them.
+    // Do not repair files while a fault injects read errors: the start may have failed although the files are intact.
     if ([...this.#active].some(({ kind }) => FAULTS[kind].process === "restarted first")) return;
     const done = node.repair(`${error}`);
     if (done !== null) this.#say([node], done);
@@ -247,7 +248,8 @@ export class Nemesis {
     if (kind === "replace" && heir) {
       return await this.#join(heir, () =>
         replace().catch(async (error) => {
-          // After `heal()`, do not cancel the other change: it is the removal of a lost node (seed 1760006807).
+          // A competing membership change may block this one. Cancel it, except after `heal()`: at that point it is the
+          // removal of a lost node, which must finish (seed 1760006807).
           if (!this.isOver) await this.#cancelOther(error);
           throw error;
         }));
@@ -273,7 +275,7 @@ export class Nemesis {
     return false;
   }
 
-  /** Ask the cluster to remove a lost member. If another membership change is in the way, cancel that one. */
+  /** Ask the cluster to remove a dead member. If another membership change blocks this, cancel that change. */
   async #remove(node: Machine): Promise<boolean> {
     // With `alive`, the member is removed even if the other members still believe that it is alive.
     const remove = async () =>
@@ -284,7 +286,7 @@ export class Nemesis {
     return error === null;
   }
 
-  /** If `error` says that another membership change is under way, cancel it: it may wait for ever for a lost node. */
+  /** If `error` reports another membership change in progress, cancel that change. It may be stuck on a dead node. */
   async #cancelOther(error: Error): Promise<void> {
     if (!error.message.includes("another membership change")) return;
     const other = this.nodes.find((node) => node.shouldRun && node.isServing);

@@ -16,9 +16,9 @@ import type { Log } from "../../actors/runtime/environment.ts";
 import { type HttpRequest, refusal } from "./message.ts";
 
 export interface Admission {
-  /** Whether the cluster has a secret. Then everybody has to log in. */
+  /** Whether the cluster is configured with a secret. If it is, every client has to log in. */
   readonly hasSecret: boolean;
-  /** The names of this node, besides its addresses and `localhost`. */
+  /** The host names that are accepted in the `Host` header, in addition to IP addresses and `localhost`. */
   readonly names: readonly string[];
   logIn(name: string, password: string): User | null;
   /** Returns false if a user was changed or removed after logging in. */
@@ -34,7 +34,7 @@ export function admit(request: HttpRequest, admission: Admission): User | null {
     const help = "give this node a certificate with http.certificate and http.key, or ask on its own machine";
     throw refusal("forbidden", `other machines must use HTTPS: ${help}`);
   }
-  // An encrypted request needs no check of its host: the browser has already compared it with the certificate.
+  // Check the `Host` header against DNS rebinding. HTTPS needs no check: the browser verifies the certificate's name.
   if (!isEncrypted && !isOwnName(host, admission.names)) {
     const problem = host === "" ? "there is no Host header" : `${host} is not a name of this node`;
     throw refusal("forbidden", `${problem}; use the node's address, or localhost`);

@@ -60,7 +60,7 @@ Deno.test("a batch answers with at most 32 MiB of values, and refuses further re
   assertEquals(codes, ["ok", "ok", "ok", "ok", "too-large"]);
 });
 
-Deno.test("if there is no memory left for the values that a batch reads, its other reads are refused, but all writes are made", async () => {
+Deno.test("if a batch runs out of memory for read results, its remaining reads are refused, but its writes still run", async () => {
   const store = new FakeStore();
   await store.put(null, new TextEncoder().encode("a"), new Uint8Array(1_000));
   let heldBytes = 0;

@@ -8,11 +8,11 @@ import { AskError, type Protocol, type Ref } from "../../actors/runtime/messages
 import type { HttpAnswer, SendText } from "./message.ts";
 import { type Route, route } from "./route.ts";
 
-/** How often this node collects an overview of the cluster: while a dashboard is open, and while none is. */
+/** How often this node collects the cluster's status: `EVERY_MS` while a dashboard is open, otherwise `UNSEEN_MS`. */
 export const EVERY_MS = 3_000, UNSEEN_MS = 10_000;
 /** The time between two events of `/v1/events`. */
 const STATE_MS = 1_000;
-/** How many overviews this node remembers. They cover three hours with an open dashboard, and ten hours without one. */
+/** How many samples of the cluster's status this node keeps: 3 hours' worth if a dashboard is open, otherwise 10. */
 export const SAMPLES = 3_600;
 const ASK = { timeoutMs: 2_000 };
 
@@ -20,7 +20,7 @@ const STREAM = {
   200: { description: "Server-sent events.", content: { "text/event-stream": { type: "string" } } },
 };
 
-/** Make an answer that stays open for events. `begin` starts to send them, and returns the function that stops it. */
+/** Make a response of server-sent events. `begin` starts sending, and returns a function that stops sending. */
 export function eventStream(begin: (send: SendText) => () => void): HttpAnswer {
   const headers = { "content-type": "text/event-stream", "cache-control": "no-store" };
   return { status: 200, headers, begin };

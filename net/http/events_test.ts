@@ -41,7 +41,7 @@ Deno.test("events: a client gets the state of the node every second, until the c
   assertEquals(clock.pending, 0);
 });
 
-Deno.test("dashboard: a page that was just opened first gets the figures of the last hours, and a closed page gets no more data", async () => {
+Deno.test("dashboard: a newly opened page first receives the recent history of the metrics; a closed page receives nothing", async () => {
   let sample = { atMs: 0 };
   const ask = () => Promise.resolve({ members: [], problems: [], change: null, sample });
   const watcher = new Watcher({ ask } as unknown as Operator);

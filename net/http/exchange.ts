@@ -29,7 +29,7 @@ export function clientOf(socket: IncomingMessage["socket"]): HttpClient {
   const remote = (socket.remoteAddress ?? "").replace(/^::ffff:/, "");
   return {
     remote,
-    // Headers such as `X-Forwarded-For` do not count, because a client can write any address into them.
+    // Use only the socket's address. Headers such as `X-Forwarded-For` are ignored, because a client can forge them.
     isLocal: isLoopback(remote),
     isEncrypted: "encrypted" in socket,
     isCertified: (socket as Partial<TLSSocket>).authorized === true,
@@ -57,8 +57,8 @@ export function requestOf(
         throw refusal("too-large", `the ${name} has ${expectedBytes} bytes, the limit is ${mostBytes}`);
       }
       onRead();
-      // Copy all parts into one buffer: a list of millions of tiny parts would take far more memory than the body. The
-      // buffer takes memory only when bytes are written to it, so a false `content-length` costs nothing.
+      // Copy all chunks of the body into one buffer, because a list of millions of tiny chunks would waste memory. A
+      // false `content-length` costs nothing, because the buffer takes physical memory only when it is written.
       let body = new ByteWriter(expectedBytes);
       let sizeBytes = 0;
       return await new Promise((resolve, reject) => {

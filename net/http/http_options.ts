@@ -17,7 +17,7 @@ export function dashboardOf({ host = "127.0.0.1", port, certificate }: HttpOptio
   return `${certificate === undefined ? "http" : "https"}://${formatAddress({ host: name, port })}/`;
 }
 
-/** Throws if a certificate or the key is not valid. Otherwise the server would start, but refuse every connection. */
+/** Throws if a TLS certificate or key is invalid. Without this check, the server would start but refuse all clients. */
 export function validate({ certificate, key, authority }: HttpOptions): void {
   if ((certificate === undefined) !== (key === undefined)) {
     throw new RangeError("http.certificate and http.key need each other: set both, or neither");

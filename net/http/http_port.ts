@@ -36,11 +36,11 @@ const SILENT_MS = 90_000;
 const LOOK_MS = 1_000;
 /** The most bytes of a request's headers. It is high because a header may carry a key's long version vector. */
 const HEADERS_BYTES = 128 * 1024;
-/** The most open connections. At this limit, each new connection closes an unused one. */
+/** The maximum number of open connections. At this limit, the server closes an idle connection for each new one. */
 const MOST_CONNECTIONS = 1_024;
-/** The most requests of one connection that wait for an answer. With more, the connection is closed. */
+/** The maximum number of unanswered requests on one connection. A connection that exceeds it is closed. */
 const MOST_WAITING = 32;
-/** The most bytes of all bodies under way, of requests and answers together. Further requests are refused. */
+/** The memory limit for all request and response bodies in progress. Requests that would exceed it are refused. */
 const MOST_BYTES = 256 * 1024 * 1024;
 /** An answer up to this size is always sent, so that monitoring works even while large answers take all the memory. */
 const SMALL_BYTES = 64 * 1024;
@@ -51,7 +51,7 @@ interface Connection {
   readonly client: HttpClient;
   /** The answers that are not completely sent yet. */
   readonly waiting: Set<ServerResponse>;
-  /** Whether a request was not valid. Further requests of the connection are then ignored. */
+  /** Whether the client has sent an invalid request. If so, its further requests on this connection are ignored. */
   isOver: boolean;
   /** Resolves when all requests so far are answered. */
   last: Promise<void>;
@@ -215,7 +215,7 @@ export class HttpPort {
     try {
       const answer = await this.answer(request);
       const sizeBytes = answer.body?.length ?? 0;
-      // If memory is short, answer a GET with an error. Never do so for a write: the client must learn its result.
+      // If memory is short, send an error instead of a large GET result. The result of a write is always sent.
       if (sizeBytes <= SMALL_BYTES || request.hold(sizeBytes) || request.method !== "GET") return answer;
       return failed(NO_MEMORY);
     } catch (error) {
@@ -247,7 +247,7 @@ export class HttpPort {
   #onBadRequest({ code, message }: Error & { readonly code?: string }, socket: Socket): void {
     const waiting = this.#connections.get(socket)?.waiting ?? new Set();
     const [first] = waiting;
-    // If an earlier request is not answered yet, the client would take this error for the answer to that request.
+    // If an earlier request is unanswered, just close the socket. The client would mistake an error for that answer.
     const isEarlier = waiting.size > 1 || first !== undefined && (first.req.complete || first.headersSent);
     if (isEarlier || !socket.writable) return void socket.destroy();
     const isLate = code === "ERR_HTTP_REQUEST_TIMEOUT";

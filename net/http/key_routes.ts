@@ -191,7 +191,7 @@ async function write(
         : `the key has a value with the entity tag ${tag}`;
       return failed({ code: "condition-failed", message, definite: true }, versionHeaders(found.context));
     }
-    // Replace only the values that this read has found, and not values that other clients write after it.
+    // Write with the context of the read that checked the conditions, so that values written after that read survive.
     context ??= found.context;
   }
   const replaced = context === null ? { replace: true } : { context };

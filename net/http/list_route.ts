@@ -21,7 +21,7 @@ export function cursorOf({ partition, after }: Place): string {
 /** Read a text that {@link cursorOf} has written. Returns undefined if the text is not valid. */
 export function readCursor(text: string): Place | undefined {
   const [, partition, key] = /^(\d{1,5})(?:\.([\w-]+))?$/.exec(text) ?? [];
-  // One more than the number of the last partition is valid, too: it stands for the end of a listing.
+  // The partition number may be one past the last partition. That number marks the end of a listing.
   if (partition === undefined || Number(partition) > LIMITS.partitions) return undefined;
   if (key === undefined) return { partition: Number(partition), after: null };
   try {

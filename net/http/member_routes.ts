@@ -30,7 +30,7 @@ const COMMIT = {
   ),
 };
 
-/** A membership change. Its parameter `node` names a member, and `address` is the address of a node that is to join. */
+/** Describes one kind of membership change. In its query, `node` names a member, and `address` names a joining node. */
 interface Change<P extends Parameters> {
   readonly kind: PreviewRequest["kind"];
   readonly summary: string;

@@ -26,14 +26,14 @@ export type SendText = (text: string) => void;
 
 export interface HttpAnswer {
   readonly status: number;
-  /** The names are in lower case. The server adds `content-length`. */
+  /** The response headers, with names in lower case. The server adds `content-length`. */
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: string | Uint8Array;
   /** Only for streams: starts to send text with `send`. Returns a function that must be called when the stream ends. */
   readonly begin?: (send: SendText) => () => void;
 }
 
-/** The HTTP status for each error code. All other codes come from the actor `operator`, and get the status 409. */
+/** Maps error codes to HTTP statuses. Codes that are not listed come from administrative requests, and get 409. */
 const STATUSES: Readonly<Record<string, number>> = {
   "bad-request": 400,
   "bad-context": 400,
@@ -102,7 +102,7 @@ export function refusal(code: string, message: string, headers?: HttpAnswer["hea
 
 const TAG_DIGITS = 24;
 
-/** Returns an entity tag: a hash of a file, or of the context of a key, which changes with every write. */
+/** Returns an ETag: a hash of `content`. For a key, `content` is its causal context, which changes with every write. */
 export function tagOf(content: Uint8Array | string): string {
   return `"${createHash("sha256").update(content).digest("hex").slice(0, TAG_DIGITS)}"`;
 }

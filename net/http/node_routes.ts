@@ -27,7 +27,7 @@ type Answered<K extends AskKind<OperatorProtocol>> = Exclude<
   { readonly ok: false }
 >;
 
-/** Sends requests to the actor `operator` of any member. So the dashboard of each node shows the whole cluster. */
+/** Sends administrative requests to any member, so that the dashboard of one node can show the whole cluster. */
 export class Operators {
   /** @param isCurrent returns false if a user was changed or removed after logging in */
   constructor(
@@ -70,7 +70,7 @@ export class Operators {
   }
 }
 
-/** How long `explain` may wait for the replicas. This is less than `QUESTION_MS`, the limit for the whole request. */
+/** How long the diagnostic request `explain` waits for a key's replicas. Must be below its timeout, `QUESTION_MS`. */
 const EXPLAIN_MS = LIMITS.defaultDeadlineMs / 2;
 
 export const MEMBER = text(
@@ -89,7 +89,7 @@ const ADMIN_ONLY = "Only administrators may see this.";
 type Question = "status" | "health" | "clusterState" | "ring" | "partitions";
 
 export function nodeRoutes(operators: Operators): readonly Route[] {
-  /** Make a route that asks this node or, if the parameter `node` names a member, that member. */
+  /** Make a route for a status query. The query goes to the member in the parameter `node`, by default to this node. */
   const asking = (
     kind: Question,
     place: `GET /${string}`,
@@ -163,7 +163,7 @@ export function nodeRoutes(operators: Operators): readonly Route[] {
 /** The most bytes of a body with JSON. This is enough for the largest value, encoded as base64. */
 export const JSON_BYTES = 2 * LIMITS.valueBytes;
 
-/** The most commas and opening brackets in a JSON body. This limits parsing time, and allows the largest batch. */
+/** The maximum number of commas and opening brackets in a JSON body. It bounds the parsing time. */
 const JSON_PARTS = 16 * MOST_OPERATIONS;
 
 export async function readJson({ body }: HttpRequest): Promise<unknown> {

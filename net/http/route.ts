@@ -29,13 +29,13 @@ interface Description<P extends Parameters> {
   readonly isPublic?: true;
   readonly summary: string;
   readonly description?: string;
-  /** Describes the last part of the path, if it varies. */
+  /** The description of the path parameter, such as `{key}` in `/v1/keys/{key}`. Absent if the path has none. */
   readonly item?: string;
   readonly query?: P;
   /** Each request header that the route reads, with its description. */
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: Content;
-  /** The answers, by status, without the failures that every route has. */
+  /** The possible responses of the route, by HTTP status. Errors that are common to all routes are not listed. */
   readonly answers: Readonly<Record<number, Content>>;
   answer(call: Call<P>): HttpAnswer | Promise<HttpAnswer>;
 }
@@ -74,7 +74,7 @@ export class Routes {
     if (item.includes("/")) throw refusal("not-found", `after ${beginning}, write each / as %2F`);
     const routes = this.#byPath.get(beginning);
     if (routes === undefined) {
-      // Cut the path: for a very long one, finding a "did you mean" suggestion could take a second.
+      // Truncate the path, because finding a "did you mean" suggestion for a very long path could take a second.
       const short = path.slice(0, 100);
       const help = didYouMean(short, this.#all.map((one) => one.path));
       throw refusal("not-found", `there is no ${short}${help || "; /v1/openapi.json describes all paths"}`);

@@ -16,22 +16,22 @@ const MOST = 10, MEMORY_MS = 600_000;
 const WANTED_MS = 30_000;
 /** How many requests to trace per second. With more, nodes would discard old spans before this node fetches them. */
 const PER_SECOND = 10;
-/** How long after a request has ended its spans are fetched from the nodes, so that late replicas are included. */
+/** The minimum delay between the end of a request and fetching its spans, so that slow replicas can finish theirs. */
 const LATE_MS = 200;
 const ASK = { timeoutMs: 2_000 };
 
 interface Slow {
-  /** The step that contains all other steps of the request. */
+  /** The root span of the request's trace. */
   readonly whole: Span;
   readonly endedAt: number;
-  /** The steps of all nodes; null until they are collected. */
+  /** The request's spans from all nodes; null until they are collected. */
   steps: readonly Span[] | null;
 }
 
 export class SlowRequests {
   #slowest: readonly Slow[] = [];
   #wantedUntil = -Infinity;
-  /** Whether the node sends traces to a tool such as Jaeger. Then its settings decide which requests are traced. */
+  /** Whether the node exports traces to a tool such as Jaeger. If so, this class leaves the sampling rate alone. */
   readonly #isExporting: boolean;
   /** How many requests were traced since the last call of {@link SlowRequests.adjust}. */
   #traced = 0;
@@ -61,7 +61,7 @@ export class SlowRequests {
     this.#traced = 0;
   }
 
-  /** Returns the steps of each of the slowest requests. */
+  /** Returns the trace spans of each of the slowest requests. */
   async list(): Promise<readonly (readonly Span[])[]> {
     const { tracer, environment: { clock } } = this.context;
     if (!this.#isExporting && tracer.sample === 0) tracer.sample = 1;
@@ -85,7 +85,7 @@ export class SlowRequests {
       .slice(0, MOST);
   }
 
-  /** Ask all members which steps they took for the given requests. */
+  /** Fetch the trace spans of the given requests from all live members. */
   async #collect(requests: readonly Slow[]): Promise<void> {
     const { environment, ref, self, tracer } = this.context;
     const { members } = await ref<OperatorProtocol>("operator").ask("clusterState", {}, ASK);

@@ -22,7 +22,7 @@ function begin(onSpan: ((span: Span) => void) | null = null) {
   return { clock, request, slow, tracer };
 }
 
-Deno.test("the ten slowest requests are listed, and requests are traced only while somebody wants to see them", async () => {
+Deno.test("the list of slow requests has the ten slowest, and tracing is on only if the list was requested recently", async () => {
   const { clock, request, slow } = begin();
   assertEquals([await request(5), await slow.list()], [false, []]);
   for (let ms = 1; ms <= 15; ms++) await request(ms);
@@ -50,7 +50,7 @@ Deno.test("with thousands of requests a second, only about ten per second are tr
   }
 });
 
-Deno.test("a node that sends traces to a collector traces the requests that its settings select", async () => {
+Deno.test("if a node exports traces, listing the slow requests does not change its sampling rate", async () => {
   const sent: string[] = [];
   const { request, slow, tracer } = begin(({ name }) => void sent.push(name));
   await slow.list();

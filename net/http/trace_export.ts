@@ -33,7 +33,7 @@ export interface TraceExportOptions {
 export class TraceExport {
   readonly #url: URL;
   #waiting: Span[] = [];
-  /** Null if no spans wait and none are being sent. */
+  /** The timer for sending the next batch of spans. Null if no spans are waiting or being sent. */
   #timer: Timer | null = null;
   #exported = 0;
   #dropped = 0;

@@ -28,7 +28,7 @@ export function audit(
   const outcome = outcomeOf(reply);
   const isQuestion = !ADMIN_REQUESTS[kind].isChange || kind === "background" && request.set === null;
   if (isQuestion && outcome !== "forbidden") return;
-  // Log a forbidden request without its details, so that repeated attempts give equal lines, which the log merges.
+  // Omit the details of a forbidden request. Repeated attempts then produce identical lines, which the logger merges.
   const details = outcome === "forbidden"
     ? []
     : Object.entries(request).filter(([name]) => TOLD.includes(name));

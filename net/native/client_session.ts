@@ -31,7 +31,7 @@ import { GET, PUT, type PutBody } from "../wire/messages/requests.ts";
 import type { Ticket } from "../../actors/requests/tickets.ts";
 import { InFlight, Window } from "../wire/window.ts";
 
-/** While the node reads no requests from a client, it sends the client a pong this often, to show that it is alive. */
+/** While backpressure keeps the node from reading a client's requests, it sends a pong this often as a sign of life. */
 const ALIVE_MS = 50;
 
 export class ClientSession {
@@ -40,7 +40,7 @@ export class ClientSession {
   readonly #coordinator: Ref<CoordinatorProtocol>;
   readonly #inFlight = new InFlight();
   readonly #window = new Window();
-  /** Maps the request number of each recent write to its time limit, to recognize a frame that arrives twice. */
+  /** Detects duplicate frames: maps the request number of each recent write to the timeout that its frame carried. */
   readonly #puts = new Recent<number, number>(LIMITS.requestsPerConnection);
   #wake: (() => void) | null = null;
 
@@ -78,7 +78,7 @@ export class ClientSession {
     return this.#full() ? this.#untilRoom() : null;
   }
 
-  /** End the pause of the session, because the channel is closed. */
+  /** Called when the channel closes. Wakes the session if it is paused by backpressure. */
   onClose(): void {
     this.#wake?.();
   }
@@ -103,7 +103,7 @@ export class ClientSession {
     this.#wake = null;
   }
 
-  /** Send pongs until the timer is cancelled. A paused session cannot answer pings, because it does not read them. */
+  /** Send pongs regularly until the timer is cancelled. Needed during backpressure, when the session reads no pings. */
   #sayAlive(): Timer {
     const { clock } = this.context.environment;
     const say = () => {
@@ -218,7 +218,7 @@ export class ClientSession {
       const reply = kind === "items" && answer.ok
         ? { ...answer, reply: sealedItems(answer.reply as ListedItems | Failure, this.owner.seal) }
         : answer;
-      // The request may have changed the members. If so, send clients the new list before this answer.
+      // The request may have changed the membership. If so, send clients the new member list before the reply.
       this.owner.tellAbout();
       this.#sendAdminReply(number, kind, reply);
       this.#wake?.();

@@ -32,13 +32,13 @@ import { PeerSession } from "./peer_session.ts";
 import { Tickets } from "../../actors/requests/tickets.ts";
 
 /**
- * A client that has sent nothing for this long is idle. If the node can accept no more connections, it disconnects an
- * idle client to make room for a new one. The idle client connects again when it has a request. This time is not
- * shorter, because busy clients may also be silent for a moment between two requests.
+ * A client that has sent nothing for this long counts as idle. At its connection limit, the node disconnects an idle
+ * client to make room for a new one. The idle client reconnects when it has a request. A shorter time would also hit
+ * busy clients that pause briefly between two requests.
  */
 const IDLE_CLIENT_MS = 1_000;
 
-/** A joining node may briefly refuse members of its new cluster. Such refusals are logged only after this time. */
+/** A joining node may briefly refuse connections from its new cluster. For this long, such refusals are not logged. */
 const JOINING_MS = 5_000;
 
 /** All connections that were accepted on one listening socket. */
@@ -56,7 +56,7 @@ export class Connections {
   #refused = 0;
   readonly #clients = new Map<Channel, ClientSession>();
   readonly #peers = new Map<NodeId, PeerSession>();
-  /** When this node, as the only member of its cluster, first refused a node of another cluster. */
+  /** When this node first refused a connection from another cluster, while it was still a single-node cluster. */
   #contactedSince: number | null = null;
   /** This node's state and the list of members, as last sent to the clients, in JSON. */
   #told = "";
@@ -165,7 +165,7 @@ export class Connections {
       const { channel, facts, isParting } = peer;
       if (now - channel.lastReadAt > LIMITS.peerSilentMs) channel.close("silent");
       const refused = validatePeer(facts, this.options.facts);
-      // Keep a removed peer connected until the next periodic check, so that its requests can end first.
+      // If the peer was removed from the cluster, keep it connected until the next tick, so that its requests can end.
       peer.isParting = refused?.code === "removed";
       if (refused && (isParting || !peer.isParting)) channel.close(refused.message);
     }
@@ -204,7 +204,7 @@ export class Connections {
         version: verdict,
         facts: facts ? own : { ...own, pastBootIds: [] },
       });
-      // Answers to clients and messages of peers may contain all values of a key, and then need several frames.
+      // Allow messages of several frames from peers and to clients, because a message may carry all siblings of a key.
       channel.open(verdict, facts ? { inBytes: LIMITS.messageBytes } : { outBytes: LIMITS.messageBytes });
       timer.cancel();
       this.#shaking.delete(channel);
@@ -233,9 +233,9 @@ export class Connections {
       if (!facts) return verdict;
       if (verdict.code === "duplicate-id") this.options.onDuplicate?.(facts.nodeId, facts.address);
       if (verdict.code === "cluster-id") this.options.onOtherCluster?.(facts.address);
-      // This node remembers an earlier start of the peer that the peer itself does not know. Usually the peer's
-      // data directory is an older copy. But if another process with the same node id is connected now, refuse the peer
-      // as a duplicate node.
+      // `forgotten-life` means that the peer has no record of one of its own earlier starts, which this node saw.
+      // Usually the peer runs on an old copy of its data directory. But if another process with the same node id is
+      // connected now, refuse the peer as a duplicate node instead.
       return verdict.code === "forgotten-life" ? this.#refuseDuplicate(facts) ?? verdict : verdict;
     }
     if (this.isDraining) return { code: "draining", message: "this node is stopping" };
@@ -267,7 +267,7 @@ export class Connections {
     };
   }
 
-  /** Refuse a peer that is not a member if too many peers are connected. For members there is no limit. */
+  /** If the limit of peer connections is reached, refuse a peer that is not a cluster member. Members are exempt. */
   #refuseStranger({ nodeId }: Facts): Refused | null {
     if (this.#peers.size < LIMITS.members || this.options.facts.isMember(nodeId)) return null;
     return tooMany(`this node's limit is ${LIMITS.members} peers`);

@@ -27,7 +27,7 @@ export type ListenerProtocol = PortProtocol & {
 
 /** Functions that make the listener's decisions. A test can replace one with a faulty version to simulate a bug. */
 export const LISTENER_CORE = {
-  /** Creates the object that finds out when the requests on a connection were sent. */
+  /** Creates an estimator of the times at which the requests on one connection were sent. */
   sendTimes: (): SendTimes => new ListeningEnd(),
 };
 
@@ -54,7 +54,7 @@ export interface ListenerOptions {
   /** Counts the requests of clients, for the metrics. */
   readonly figures?: RequestFigures;
   readonly onPeer?: (node: NodeId) => void;
-  /** Called when a node of another cluster with the same name tries to connect. `address` is that node's address. */
+  /** Called when a node tries to connect whose cluster has the same name as this one, but another id. */
   readonly onOtherCluster?: (address: string) => void;
   /** Called when two processes use one node id, because someone has copied a data directory. */
   readonly onDuplicate?: (node: NodeId, address: string) => void;
@@ -62,8 +62,8 @@ export interface ListenerOptions {
   readonly onAbandoned?: () => void;
   /** Returns this node's state and the list of members, for clients. */
   readonly about?: () => About;
-  /** Called at every start of the actor, with a function that returns how long ago a member last sent something. */
+  /** Called whenever the listener starts. Its argument is a function that returns how long a node has been silent. */
   readonly setHearing?: (silentMs: (node: NodeId) => number) => void;
-  /** The decision functions, which tests replace to simulate bugs. Default: {@link LISTENER_CORE}. */
+  /** Functions of the listener that tests can replace with faulty versions. Default: {@link LISTENER_CORE}. */
   readonly core?: typeof LISTENER_CORE;
 }

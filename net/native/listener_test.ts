@@ -231,7 +231,7 @@ Deno.test("a node stops reading from a connection while too many of its requests
   assertEquals(node!.seen.length, 3000);
 });
 
-Deno.test("each answer, even a refusal, raises the number of requests that a client may have open", async () => {
+Deno.test("flow control: every answer, even an error, raises the client's limit of requests in flight", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   node!.answers.get = () => null;
   const channel = await shaken(simulation, 1);
@@ -251,7 +251,7 @@ Deno.test("each answer, even a refusal, raises the number of requests that a cli
   await simulation.complete(reading);
 });
 
-Deno.test("after a large answer, a connection may have fewer requests open at the same time", async () => {
+Deno.test("flow control: a large answer lowers the connection's limit of requests in flight", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   const value = new Uint8Array(1 << 20);
   const channel = await shaken(simulation, 1);
@@ -545,7 +545,7 @@ Deno.test("if the coordinator is missing or overloaded, requests fail at once, a
   assertEquals([refused.code, refused.definite], ["unavailable", true]);
 });
 
-Deno.test("the coordinator receives a write once if the network duplicates it, but again if the client repeats it", async () => {
+Deno.test("a write that the network duplicates reaches the coordinator once, but a client's retry reaches it again", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   const channel = await shaken(simulation, 1);
   const put = (number: number, remainingMs: number) => channel.send(PUT, { number, remainingMs }, putOf(key));
@@ -559,7 +559,7 @@ Deno.test("the coordinator receives a write once if the network duplicates it, b
   assertEquals(node!.heard("coordinator.put").length, 3);
 });
 
-Deno.test("a request carries the time that is left until its deadline, and the node shortens a time that is too long", async () => {
+Deno.test("a node computes a request's deadline from the timeout in the request, and caps a timeout that is too long", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   simulation.clock("n1").skewMs = 1e9;
   const channel = await shaken(simulation, 1);

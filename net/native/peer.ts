@@ -35,7 +35,10 @@ export interface PeerOptions {
   readonly facts: NodeFacts;
   /** Called with what a member tells about itself, even if another member was expected at that address. */
   readonly onIntroduced?: (facts: Facts) => void;
-  /** Called when a connection opens, breaks or is refused. `forgotten`: a start of this node that its disk lacks. */
+  /**
+   * Called when a connection opens, breaks or is refused. `forgotten` is set if the peer refused this node because this
+   * node's data directory has no record of an earlier start that the peer saw.
+   */
   readonly onPeer?: (node: NodeId, event: PeerEvent, code?: string, forgotten?: ProcessStart | null) => void;
 }
 
@@ -57,7 +60,7 @@ export class Peer {
   #complaint = "";
   #wasRefused = false;
   #closed = false;
-  /** Whether the member connected to this node while this node was trying to connect to it. */
+  /** Whether an incoming connection from the member arrived during this node's own attempt to connect to the member. */
   #wasHeard = false;
   #sent = 0;
   #lost = 0;
@@ -233,7 +236,7 @@ export class Peer {
     this.options.onPeer?.(this.node, event, code, forgotten);
   }
 
-  /** Count `count` messages as lost. They have waited for a connection, but were not sent. */
+  /** Count messages as lost instead of sent, because they were dropped while they waited for a connection. */
   #lose(count: number): void {
     this.#lost += count;
     this.#sent -= count;

@@ -51,7 +51,7 @@ export class PeerSession {
     return this.channel.queuedBytes < LIMITS.clientOutputBytes ? null : this.channel.flushed();
   }
 
-  /** Decode a message. Returns null if no actor accepts it. The connection stays open, because its frame was valid. */
+  /** Decode a message. Returns null if no actor accepts the message, which is then dropped without disconnecting. */
   #decode(frame: Frame): Envelope | null {
     try {
       return this.codec.decode(frame, this.#peer);

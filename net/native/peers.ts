@@ -115,8 +115,8 @@ class Peers implements Transport {
   }
 
   /**
-   * Whether this node or a member other than `node` uses an address. Two members have the same last known address
-   * if one has stopped, and the other was started at that address. Connecting to the first reaches the second.
+   * Whether `address` now belongs to this node, or to a member other than `node`. This happens if `node` has stopped,
+   * and another member was started at its address. A connection to that address would reach the wrong member.
    */
   #isTaken(node: NodeId, address: string): boolean {
     if (address === this.options.facts.address) return true;

@@ -73,7 +73,7 @@ Deno.test("messages of coordinators and replicas arrive with the id of the node 
   assertEquals(a!.heard("coordinator.answer"), [{ ticket: 6, outcome: WRITTEN }]);
 });
 
-Deno.test("an actor can ask an actor on another node, and the ask fails if that node has stopped", async () => {
+Deno.test("an actor gets a reply from an actor on another node, or an error if that node has stopped", async () => {
   const { simulation, nodes: [a, b] } = await cluster(2);
   const echo = a!.system.ref<EchoProtocol>({ node: idOf(2), actor: "echo" });
   const question = { n: 3, bytes: Uint8Array.of(1, 2) };
@@ -411,7 +411,7 @@ async function strangerTo(simulation: Simulation, node: TestNode, nodeId: string
   return channel;
 }
 
-Deno.test("FAULTS 56: a node that is not in the ring is refused, unless its own ring is newer", async () => {
+Deno.test("FAULTS 56: a non-member may connect only if it has a newer version of the ring", async () => {
   assertEquals(await refusal({ nodeId: idOf(9) }), "not-a-member");
   assertEquals(await refusal({ nodeId: idOf(9), epoch: 2 }), null);
   assertEquals(await refusal({ epoch: 0 }), null); // a member that was away has an old ring
@@ -456,7 +456,7 @@ Deno.test("FAULTS 56: connections of non-members are limited, and members can st
   assertEquals(peers, LIMITS.members + 1);
 });
 
-Deno.test("a non-member that connected with a newer ring is disconnected once this node has caught up", async () => {
+Deno.test("a node disconnects a non-member as soon as the non-member's ring is no longer the newer one", async () => {
   const simulation = new Simulation({ seed: 1 });
   const facts = { epoch: 1 };
   const epochs = {

@@ -24,7 +24,7 @@ async function shares({ server }: Session): Promise<readonly Share[]> {
   return ports.map((port, index) => ({ first: boundary(index), last: boundary(index + 1) - 1, port }));
 }
 
-/** Returns the id of a node, filled up with zeros: it has 32 hex digits, but clients of Redis expect 40. */
+/** Returns a node's id, padded with zeros from 32 hex digits to the 40 that Redis clients expect. */
 const idOf = ({ node }: RedisPort) => node.padEnd(40, "0");
 
 function nodeOf({ port }: Share): Reply {

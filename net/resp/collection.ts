@@ -22,7 +22,7 @@ import { ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
 import { read, replace, resultOf, written } from "./store.ts";
 
-/** Maps each type of collection to the type of its items. Native clients write the type `items` with `client.items`. */
+/** Maps each collection type to the type tag of its stored items. The type `items` is used by `client.items()`. */
 const COLLECTION_TYPES = {
   items: ITEM_TYPES.items,
   hash: ITEM_TYPES.hash,
@@ -50,9 +50,9 @@ const FIRST = 1, GROWTH = 8;
 const ZERO_IF_ABSENT = { kind: "set", value: encodeUtf8("0"), when: "absent", keepsExpiry: false } as const;
 const NO_BYTES = new Uint8Array(0);
 
-/** A hash, a set or a sorted set. It need not exist. */
+/** A handle for the hash, set or sorted set under one key. The key need not exist. */
 export class Collection {
-  /** When new items expire. Undefined until the first new item is written. */
+  /** The expiry time that new items of this collection get. Undefined until the first new item is written. */
   #expiry: Promise<Expiry> | undefined;
 
   constructor(readonly client: Session, readonly key: Uint8Array, readonly type: CollectionType) {}
@@ -89,7 +89,7 @@ export class Collection {
     if (!isWhole && unitsIn(amount) === null) throw new ReplyError("ERR value is not a valid float");
     const present = await this.get(name);
     if (present === null) {
-      // An increment cannot set when the item expires. So an item that must expire is first created with the value 0.
+      // An increment cannot set an expiry time. So first create the item with the value 0 and the collection's expiry.
       const expiry = await this.#expiryOfNew();
       if (expiry.expiresMs !== undefined) await this.#change(name, { ...ZERO_IF_ABSENT, ...expiry });
     } else if ((isWhole ? int64In : unitsIn)(latin1(present.value)) === null) {
@@ -99,7 +99,7 @@ export class Collection {
     return (await this.#change(name, { kind: "increment", amount, isWhole })).answer!;
   }
 
-  /** Delete an item of the collection. Returns whether it existed. A value that is written at the same time stays. */
+  /** Delete an item of the collection. Returns whether it existed. A concurrent write survives the delete. */
   async delete(name: Uint8Array): Promise<boolean> {
     const { values, context } = await this.#read(name);
     if (values.length > 0) await this.remove({ name, context });
@@ -112,7 +112,7 @@ export class Collection {
     await written(this.client, server.requests.put(user, this.#storedOf(name), null, { context }));
   }
 
-  /** Delete an item. Of several simultaneous calls, only one returns true, unless nodes cannot reach each other. */
+  /** Delete an item. Among concurrent calls for one item, only one returns true, except during a network partition. */
   async take(name: Uint8Array): Promise<boolean> {
     return (await this.#change(name, { kind: "delete" })).isWritten;
   }
@@ -154,7 +154,7 @@ export class Collection {
     return count;
   }
 
-  /** Read the collection in the order of the items' names, in pages that grow. The first has at most `most` items. */
+  /** Read the collection page by page, sorted by item name. The page size starts at `most`, and then grows. */
   async *pages(most: number = MOST_LISTED): AsyncGenerator<readonly Item[], void> {
     for (let from: Uint8Array | null = NO_BYTES; from !== null; most *= GROWTH) {
       const page: ItemPage = await this.page(from, most);

@@ -25,9 +25,9 @@ export interface CollectionCommand extends Pick<Command, "arity" | "isWrite" | "
   run(collection: Collection, parameters: Arguments, client: Session): Reply | Promise<Reply>;
 }
 
-/** A connection may use {@link MOST_KEYS} keys at once. Reading a whole collection counts as this many of them. */
+/** A command that reads a whole collection counts as this many keys towards a connection's limit, {@link MOST_KEYS}. */
 const ALL_ITEMS = MOST_KEYS / 4;
-/** A client may ask for at most this many random items if they may repeat (in Redis, a negative count). */
+/** The maximum number of results of a command such as SRANDMEMBER with a negative count, which allows duplicates. */
 const MOST_RANDOM = 1_000_000;
 
 /** Make the table of commands for one type of collections. */
@@ -116,7 +116,7 @@ export function scanning(summary: string, shown: (item: Item) => readonly Reply[
   };
 }
 
-/** Make the command that returns random items of a collection, and with `option` (such as WITHVALUES) their values. */
+/** Make a command such as HRANDFIELD, which returns random items. `option` names the flag that adds their values. */
 export function choosing(
   summary: string,
   option: string | null = null,
@@ -154,9 +154,9 @@ export function shuffled(items: readonly Item[], { server: { environment: { rand
 }
 
 /**
- * Delete up to `count` of the given items, beginning with the first. Returns the deleted items, without those that
- * another client has deleted first. If a node fails after some items were deleted, returns these items and no error.
- * Otherwise no client would ever get them.
+ * Delete up to `count` of the given items in order, and return the deleted items. Items that another client has deleted
+ * first are skipped. If a node fails after some deletions, returns the items deleted so far instead of an error,
+ * because those items would otherwise be lost.
  */
 export async function taken<T extends Item>(
   collection: Collection,

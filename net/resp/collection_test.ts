@@ -42,7 +42,7 @@ Deno.test("concurrent updates of different items at different nodes all stay, an
   });
 });
 
-Deno.test("a new item of a hash or set expires together with the old items, whichever command writes it", async () => {
+Deno.test("an element added to a hash or set inherits the key's expiry time, whichever command adds it", async () => {
   await simulated(5, async (connect, cluster) => {
     const client = await connect(0);
     const ask = (commands: string) => client.pipeline(commands.split("|"));

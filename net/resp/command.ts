@@ -23,7 +23,7 @@ export interface Command {
   readonly arity: number;
   /** Absent if the command has no keys. */
   readonly keys?: Keys;
-  /** The command's weight in the limit of keys that a connection may use at once. Default: its number of keys. */
+  /** How many keys the command counts as, towards a connection's limit of keys in use. Default: its number of keys. */
   keyCount?(parameters: Arguments): number;
   /** Whether the command changes keys. */
   readonly isWrite?: boolean;
@@ -78,7 +78,7 @@ export function unknownSubcommand(command: string, given: Uint8Array): ReplyErro
 export const SYNTAX_ERROR = "ERR syntax error";
 export const NOT_AN_INTEGER = "ERR value is not an integer or out of range";
 
-/** Returns an argument in lower case, to compare it with names; "" if it is missing, or too long for a name. */
+/** Returns an argument in lower case, for comparison with keywords. Returns "" if it is missing or too long. */
 export function word(argument: Uint8Array | undefined): string {
   return argument === undefined || argument.length > 32 ? "" : latin1(argument).toLowerCase();
 }

@@ -25,14 +25,14 @@ const LARGEST_BUFFER_BYTES = 64 * 1024;
 const INLINE_BYTES = 64 * 1024;
 /** The most bytes of a line that holds only a length, such as `$3`. A valid length needs much less. */
 const LENGTH_LINE_BYTES = 32;
-/** The most arguments in a command of a client that has not logged in, and the most bytes of each, as in Redis. */
+/** Before a client has logged in, these limits apply to the number and the size of its arguments, as in Redis. */
 const STRANGER_ARGUMENTS = 10;
 const STRANGER_ARGUMENT_BYTES = 16 * 1024;
-/** The memory that an argument takes besides its bytes. Counting it limits the number of empty arguments. */
+/** The memory overhead that is charged for each argument, so that even empty arguments count towards the size limit. */
 export const ARGUMENT_OVERHEAD_BYTES = 128;
 
 const CR = 13, LF = 10, STAR = 42, DOLLAR = 36, MINUS = 45, ZERO = 48;
-/** The most digits of a length. JavaScript would round some longer numbers. */
+/** The maximum number of digits in a length field. A longer number might not fit exactly in a JavaScript number. */
 const MOST_DIGITS = 15;
 
 /**

@@ -150,7 +150,7 @@ function subscription(kind: Kind, verb: string, isWanted: boolean): Command {
       if (isWanted && subscriptions[kind].size + all.length > MOST_SUBSCRIPTIONS) {
         throw new ReplyError(`ERR a connection can subscribe to at most ${MOST_SUBSCRIPTIONS} ${kind}`);
       }
-      // Each name is confirmed by a message of its own.
+      // The client gets a separate confirmation for each channel or pattern.
       const confirmations = (all.length > 0 ? all : [null]).map((name) => {
         if (name !== null) subscriptions[kind][isWanted ? "add" : "delete"](name);
         const total = subscriptions.channels.size + subscriptions.patterns.size;

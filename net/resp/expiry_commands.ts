@@ -33,7 +33,7 @@ export function isTimeOption(option: string): option is TimeOption {
   return Object.hasOwn(TIMES, option);
 }
 
-/** Convert the argument of an option such as `EX 60` to milliseconds since 1970. Throws if it is less than `least`. */
+/** Convert an option such as `EX 60` to an expiry time in ms since 1970. Throws if the argument is below `least`. */
 export function expiryIn(
   { server }: Session,
   command: string,

@@ -16,7 +16,7 @@ import { type Arguments, type Commands, int64Argument } from "./command.ts";
 import { latin1 } from "./command_reader.ts";
 import { type Reply, ReplyError } from "./reply.ts";
 
-/** The error if the sum is no integer, because another client has added a fraction at the same time. */
+/** The error reply if an increment yields no 64-bit integer, for example after a concurrent HINCRBYFLOAT. */
 const NO_INTEGER = "ERR the field was incremented, but the result is not a 64-bit integer";
 
 async function write(command: string, hash: Collection, words: Arguments): Promise<number> {

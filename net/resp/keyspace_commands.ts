@@ -25,7 +25,7 @@ import { type Reply, ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
 import { remove, resultOf } from "./store.ts";
 
-/** DBSIZE counts this many keys, and estimates the number of the others. The error is about one percent. */
+/** DBSIZE stops counting after about this many keys, and extrapolates the total. The error is about one percent. */
 const ENOUGH = 10_000;
 
 /** Returns a page of the keys that match a pattern, and the place where the next page begins. */
@@ -101,7 +101,7 @@ async function scan(client: Session, [given, ...options]: Arguments): Promise<Re
   return [encodeUtf8(String(following)), typed.map(({ key }) => key)];
 }
 
-/** Returns one of the first keys of a random partition or, if it is empty, of the next partition that has keys. */
+/** Returns a random key from the first page of a random partition. Empty partitions are skipped. */
 async function randomKey(client: Session): Promise<Reply> {
   const { environment: { random }, options } = client.server;
   for (const partition of [random.integer(options.ring().partitions), 0]) {

@@ -53,7 +53,7 @@ export interface RedisPortOptions {
   readonly access: Pick<Access, "logIn" | "isCurrent">;
   readonly sealKeys: () => readonly Uint8Array[];
   readonly figures: RequestFigures;
-  /** Returns the common time of the members, in milliseconds since 1970; null while it is not known. */
+  /** Returns the wall-clock time on which the members agree, in milliseconds since 1970; null while it is not known. */
   readonly wallMs: () => number | null;
   readonly about: () => About;
   readonly memoryBytes: () => number;
@@ -138,9 +138,9 @@ export class Server {
   }
 
   /**
-   * Disconnect a client to make room for another one: the oldest connection that has not logged in or, if all have, the
-   * client that has been idle for the longest time. So connections that never log in replace only each other, and not
-   * the clients that have logged in. Returns false if no client can be disconnected.
+   * Disconnect a client to make room for a new one. Picks the oldest connection that has not logged in, so that
+   * anonymous connections cannot push out clients that have logged in. If all clients have logged in, picks the one
+   * that has been idle longest. Returns false if no client can be disconnected.
    */
   makeRoom(): boolean {
     let spare: Session | undefined = this.sessions.values().find(({ isLoggedIn }) => !isLoggedIn);

@@ -344,7 +344,7 @@ Deno.test("in a cluster with users, a client must log in, and then has the right
   );
 });
 
-Deno.test("one user cannot take all connections, and can log in again on a connection that is already open", async () => {
+Deno.test("a user at the connection limit cannot log in on a new connection, but can repeat AUTH on an existing one", async () => {
   const userOf = (name: string): User => ({
     name,
     role: "read",
@@ -375,7 +375,7 @@ Deno.test("a command keeps the rights of the user who sent it, also if RESET or 
   ]);
 });
 
-Deno.test("if a node cannot make a conditional change, the client gets CLUSTERDOWN, and not an internal error", async () => {
+Deno.test("if a node cannot execute a conditional write such as SETNX, the client gets CLUSTERDOWN, not an internal error", async () => {
   const writer: User = { name: "writer", role: "write", prefixes: [], verifier: "", version: 1, stamp: "" };
   const answers = await answersOf("AUTH writer x|SETNX a 1", () => writer); // this node has no actor "lead"
   assertEquals(answers[1], "-CLUSTERDOWN this node could not make the change");
@@ -404,7 +404,7 @@ Deno.test("many clients that write the same key at the same time leave few sibli
   });
 });
 
-Deno.test("INCRBYFLOAT can add a huge number, whichever node makes the change", async () => {
+Deno.test("INCRBYFLOAT can add 1e20, whichever node executes the command", async () => {
   await simulated(15, async (connect) => {
     const client = await connect(0);
     const keys = Array.from({ length: 12 }, (_, i) => `k${i}`);

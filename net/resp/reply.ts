@@ -8,7 +8,7 @@
 import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
 import { ByteWriter } from "../../actors/runtime/byte_writer.ts";
 
-/** The type of a reply decides how it is written: a string as a simple string, bytes as a bulk string, and so on. */
+/** A reply to a Redis client. Its JavaScript type decides its RESP type: for example, bytes become a bulk string. */
 export type Reply =
   | string
   | number

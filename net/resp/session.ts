@@ -25,7 +25,7 @@ import { type Call, findCommand } from "./table.ts";
 interface Place {
   reply: Reply | undefined;
   readonly sizeBytes: number;
-  /** The command's weight in the limit of keys that a connection may use at once ({@link MOST_KEYS}). */
+  /** How many keys the command counts as, towards the connection's limit of keys in use ({@link MOST_KEYS}). */
   readonly keyCount: number;
 }
 
@@ -214,7 +214,7 @@ export class Session {
 
   // --- replies ----------------------------------------------------------------------------------------------
 
-  /** Send a reply after the replies to all earlier commands. `sizeBytes` and `keyCount` describe the command. */
+  /** Send a reply in command order. Until then, the command counts as `sizeBytes` and `keyCount` towards the limits. */
   answer(reply: Reply | Promise<Reply>, sizeBytes = 0, keyCount = 1): void {
     if (!(reply instanceof Promise) && this.#replies.length === 0) return void this.#send(reply);
     const place: Place = { reply: undefined, sizeBytes, keyCount };
@@ -233,7 +233,7 @@ export class Session {
     else fill(reply);
   }
 
-  /** Whether the next command may begin. If not, too many commands are under way, or too many replies are unread. */
+  /** Whether the next command may begin. False if too many commands are running, or too many replies are unread. */
   #hasRoom(keyCount: number): boolean {
     return !this.#inFlight.isFull(MOST_KEYS + 1 - keyCount, this.#unreadBytes);
   }
@@ -290,7 +290,7 @@ export class Session {
   }
 }
 
-/** Returns a command's weight in the limit of keys that a connection may use at once ({@link MOST_KEYS}). */
+/** Returns how many keys a command counts as, towards the connection's limit of keys in use ({@link MOST_KEYS}). */
 function keyCountOf(call: Call | ReplyError): number {
   if (call instanceof ReplyError) return 1;
   const { command, parameters, keys } = call;

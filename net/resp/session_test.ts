@@ -67,7 +67,7 @@ async function mostReads({ reads, answer }: Pick<ReturnType<typeof served>, "rea
 
 const shown = (key: string) => `$${key.length}\r\n${key}\r\n`;
 
-Deno.test("the commands of a pipeline read only a few keys at the same time, because the values wait in memory", async () => {
+Deno.test("a pipeline reads only a few keys at a time, to limit the memory that unsent values use", async () => {
   const keys = Array.from({ length: 1_000 }, (_, i) => `k${i}`);
   const lines = Array.from({ length: 100 }, (_, i) => keys.slice(10 * i, 10 * i + 10));
   const { reads, answer, replies } = served(["GET slow", ...lines.map((line) => `MGET ${line.join(" ")}`)]);
@@ -82,7 +82,7 @@ Deno.test("the commands of a pipeline read only a few keys at the same time, bec
   );
 });
 
-Deno.test("the commands of a transaction read only a few keys at the same time, because the values wait in memory", async () => {
+Deno.test("a transaction reads only a few keys at a time, to limit the memory that unsent values use", async () => {
   const { replies, ...store } = served([
     "MULTI",
     "GET x",
@@ -112,7 +112,7 @@ Deno.test("a client that closes only its sending side of the connection still ge
 });
 
 // Found by seed 7610000.
-Deno.test("if DEL fails after it has deleted a part of the key, the error says that the command may have had an effect", async () => {
+Deno.test("if DEL fails after it has deleted some of a key's data, the error says that the command may have taken effect", async () => {
   const failure = { ok: false, code: "quorum-unmet", message: "too few replicas", definite: true };
   const { replies, answer } = served(["DEL key"], {
     put: () => Promise.resolve({ ok: true, context: new Uint8Array() }),

@@ -27,7 +27,7 @@ export function scoreIn(argument: Uint8Array, message = "ERR value is not a vali
   return score;
 }
 
-/** The kinds of bounds of a range: ranks, scores, or names of members (if all members have the same score). */
+/** What the bounds of a range refer to: positions in the set (`rank`), scores, or member names (`lex`). */
 export type Unit = "rank" | "score" | "lex";
 
 export interface Range {
@@ -36,7 +36,7 @@ export interface Range {
   readonly withScores: boolean;
 }
 
-/** How a command reads its range. ZREVRANGEBYSCORE, for example, has the unit `score` and is reverse. */
+/** Says how a command interprets its range. For example, ZREVRANGEBYSCORE selects by score, in reverse order. */
 export interface RangeKind {
   readonly unit?: Unit;
   readonly isReverse?: boolean;
@@ -89,7 +89,7 @@ export function rangeIn(
   return { select, withScores };
 }
 
-/** Parse a range's lower bound (`side` is 1) or upper bound (-1). Returns a test whether a member is within it. */
+/** Parse a lower bound (`side` is 1) or an upper bound (-1). Returns a predicate for the members within the bound. */
 function boundIn(unit: "score" | "lex", argument: Uint8Array, side: 1 | -1): (member: Member) => boolean {
   const isOpen = argument[0] === OPEN;
   const rest = argument.subarray(1);
@@ -104,5 +104,5 @@ function boundIn(unit: "score" | "lex", argument: Uint8Array, side: 1 | -1): (me
   return () => isInside(end === "-" ? 1 : -1);
 }
 
-/** The first character of an end of a range: `(` excludes the end itself from the range, and `[` includes it. */
+/** The prefixes of a range bound: `(` makes the bound exclusive, and `[` makes it inclusive. */
 const OPEN = 40, CLOSED = 91; // "(" and "["

@@ -50,7 +50,7 @@ export function read(client: Session, key: Uint8Array): Promise<SiblingValue | n
   return readAs(client, key, (found) => found);
 }
 
-/** Like {@link read}, but returns what `shown` makes of the value. This saves a promise, and so makes GET faster. */
+/** Read a key and transform its value with `shown`. This saves a promise compared with `read().then(shown)`. */
 export function readAs<T>(
   client: Session,
   key: Uint8Array,
@@ -74,7 +74,7 @@ export function write(
   return replace(client, storedKeyOf(key), value, expiry);
 }
 
-/** Like {@link write}, for a stored key, such as the key of an item. */
+/** Like {@link write}, but takes a key in its internal encoding. So it can also write one item of a collection. */
 export function replace(
   client: Session,
   stored: Uint8Array,
@@ -100,7 +100,7 @@ export async function remove(client: Session, key: Uint8Array): Promise<boolean>
   return exists;
 }
 
-/** Make a change that depends on the present value of the key; see `actors/lead/lead.ts`. */
+/** Run a read-modify-write on a key, such as an increment or a conditional write; see `actors/lead/lead.ts`. */
 export function change(
   client: Session,
   key: Uint8Array,

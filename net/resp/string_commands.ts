@@ -111,7 +111,7 @@ function adding(arity: number, summary: string, amountIn: (given?: Uint8Array) =
     const sum = latin1(answer!);
     const whole = int64In(sum);
     if (whole !== null) return whole;
-    // Another client has added a fraction or a huge number at the same time.
+    // The sum is not a 64-bit integer, because another client has concurrently added a fraction or a huge number.
     throw new ReplyError(`ERR the number was incremented, but the result is not a 64-bit integer: ${sum}`);
   });
 }

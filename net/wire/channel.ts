@@ -12,10 +12,10 @@ import type { Version } from "../../actors/node/facts.ts";
 import { type Header, type Message, writeMessage } from "./messages/message.ts";
 import { DiallingEnd, type SendTimes } from "./sent_at.ts";
 
-/** A socket write that takes this long must have waited for the other side to read, which shows that it is alive. */
+/** A socket write that takes this long was blocked until the peer read some data. So the peer must be alive. */
 const WAITED_MS = 1;
 
-/** A connection that reads and writes frames. They must be small during the handshake, until {@link Channel.open}. */
+/** A connection that reads and writes frames. Only small frames are accepted until the handshake is over. */
 export class Channel {
   /** Collects outgoing frames until {@link Channel.flush} sends them. */
   readonly writer: FrameWriter;
@@ -50,7 +50,7 @@ export class Channel {
     return this.#connection.user;
   }
 
-  /** Mark this as a client's connection. When very many clients are busy, their connections are read in turn. */
+  /** Mark this as a client's connection. Under heavy load, marked connections are read in turn, for fairness. */
   takeTurns(): void {
     this.#connection.takeTurns?.();
   }
@@ -132,7 +132,7 @@ export class Channel {
   async run(onFrame: (frame: Frame) => void, pause?: () => Promise<void> | null): Promise<string> {
     try {
       for (;;) {
-        // `receive` is not used here, because a promise for each frame would take more time than everything else here.
+        // Loop over the buffered frames directly. `receive` would create a promise per frame, which is too slow.
         for (let frame = this.#next(); frame; frame = this.#next()) {
           onFrame(frame);
           const pausing = pause?.();

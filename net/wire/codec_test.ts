@@ -207,7 +207,7 @@ const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
   ],
 ] as unknown as readonly [Message<never>, fc.Arbitrary<unknown>][];
 
-Deno.test("message numbers are never changed or used again, so this list may only grow", () => {
+Deno.test("every message type keeps its number in the wire protocol, and no number is used twice", () => {
   const table = MESSAGES.map(({ number, name }) => `${number} ${name}`);
   assertEquals(table, [
     ...["1 hello", "2 welcome", "3 refused", "4 ping", "5 pong", "6 about"],
@@ -227,7 +227,7 @@ Deno.test("a node describes its cluster without zones to a client that speaks pr
 });
 
 for (const [message, bodies] of SAMPLES) {
-  Deno.test(`${message.name}: decoding returns the encoded body, and refuses or completely reads a damaged one`, () => {
+  Deno.test(`${message.name}: a message round-trips, and a damaged message is refused or read to its last byte`, () => {
     fc.assert(
       fc.property(bodies, (body) => {
         const bytes = bytesOf(message, body as never);

@@ -6,10 +6,10 @@ import type { FrameWriter } from "./frame_writer.ts";
 import { CONTROL, CONTROL_REPLY } from "./messages/control.ts";
 import { readMessage, writeMessage } from "./messages/message.ts";
 
-/** The shapes of all messages, by actor and kind. */
+/** The schemas of all control messages, by receiving actor and message kind. */
 export type ControlRegistry = { readonly [actor: string]: Messages };
 
-/** A message that was sent with `ask`, and waits for its reply. The codec validates the reply by its shape. */
+/** A request that waits for its reply. `reply` is the schema against which the codec validates the reply. */
 interface Asked {
   readonly reply: Shape<unknown>;
   readonly deadline: number;

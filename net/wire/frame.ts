@@ -52,15 +52,15 @@ const SMALL_BYTES = 1024;
  * the next call of `FrameReader.next`. Arrays that were read from it stay valid.
  */
 export class Frame extends ByteReader {
-  /** The message number. */
+  /** The number that identifies the type of the message. */
   message = 0;
   /** The number of the request to which this message belongs; 0 if there is none. */
   number = 0;
   /** Milliseconds until the deadline; 0 if there is none. */
   remainingMs = 0;
-  /** When the frame was sent, by the clock of the side that accepted the connection: see `sent_at.ts`. */
+  /** The send time in the frame's header. Both sides give it on the clock of the listening node: see `sent_at.ts`. */
   stamp = 0;
-  /** When the frame was sent: an estimate on this side's clock, which the channel calculates from `stamp`. */
+  /** The estimated time at which the frame was sent, converted to the local clock. */
   sentAt = 0;
   /** The id of the node that sent the frame; empty if it is not known. */
   sender = "";

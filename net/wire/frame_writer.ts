@@ -33,7 +33,7 @@ export class FrameWriter extends ByteWriter {
   #chunkAt = 0;
   #chunks: Uint8Array[] = [];
 
-  // The unfinished frame. Its bytes before the position `#crcAt` have the checksum `#crc` and the length `#length`.
+  // The state of the frame that is being written. `#crc` and `#length` cover its bytes up to the position `#crcAt`.
   #prefix = this.target;
   #prefixAt = 0;
   #chunksBefore = 0;
@@ -50,7 +50,7 @@ export class FrameWriter extends ByteWriter {
     this.messageBytes = messageBytes;
   }
 
-  /** Start a frame. `message` is the kind of the message. `Header` in `messages/message.ts` describes the rest. */
+  /** Start a frame. `message` is the message type. `Header` in `messages/message.ts` describes the other parameters. */
   begin(message: number, number: number, remainingMs: number, trace?: Uint8Array): void {
     this.#begin(message, trace ? FLAG_TRACE : 0, number, remainingMs, this.#stamp(), trace);
   }
@@ -142,7 +142,7 @@ export class FrameWriter extends ByteWriter {
     this.#seal();
   }
 
-  /** Remove the unfinished frame: drop the chunks that belong only to it, and cut the chunk in which it began. */
+  /** Discard the frame that is being written, and keep all earlier frames in the output. */
   abandon(): void {
     const inOneBuffer = this.#prefix === this.target;
     const started = this.#chunks[this.#chunksBefore];
@@ -176,8 +176,8 @@ export class FrameWriter extends ByteWriter {
   }
 
   /**
-   * Make room when the buffer is full. If the current chunk is small, it moves to a larger buffer. Otherwise the chunk
-   * is complete, and a new buffer begins.
+   * Make room when the buffer is full. If the buffer holds little pending output, copy that output to a larger buffer.
+   * Otherwise queue the output as a finished chunk, and continue in a new buffer.
    */
   #turnOver(sizeBytes: number, inFrame: boolean): void {
     const filled = this.next - this.#chunkAt;

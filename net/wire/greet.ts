@@ -1,4 +1,4 @@
-/** The handshake on the side that connects. This side is a node (a peer) or a client. */
+/** The connecting side of the handshake. The connecting side is either another node (a peer) or a client. */
 
 import { type Environment, NetworkError } from "../../actors/runtime/environment.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
@@ -16,9 +16,9 @@ const SILENT = "the node hung up in the handshake; perhaps it has just stopped, 
 /** The handshake failed, because one of the two sides refuses the other. */
 export class HandshakeRefused extends WireError {
   /**
-   * @param refusal the code, as in `REFUSAL_CODES`, or `wrong-node`
-   * @param message for people
-   * @param forgotten an earlier start of this node that only the other side remembers; null if there is none
+   * @param refusal the reason for the refusal: one of `REFUSAL_CODES`, or `wrong-node`
+   * @param message a human-readable explanation
+   * @param forgotten set if the other side remembers a start of this node's process that this node has no record of
    */
   constructor(readonly refusal: string, message: string, readonly forgotten: ProcessStart | null = null) {
     super("refused", `${refusal}: ${message}`);
@@ -26,8 +26,8 @@ export class HandshakeRefused extends WireError {
 }
 
 /**
- * Do the handshake as a peer (with the facts `own`) or as a client (`own` is null), and open the channel. Returns the
- * facts about the node that answers. `newest` is the newest protocol version that this side speaks.
+ * Do the handshake and open the channel. A node passes its own description (id, cluster, ring epoch) as `own`; a client
+ * passes null. Returns the remote node's description. `newest` is the newest protocol version that the caller speaks.
  *
  * @throws {HandshakeRefused} when a side refuses; otherwise a `WireError` or `NetworkError`
  */
@@ -47,7 +47,8 @@ export async function greet(
       throw new HandshakeRefused(code, message, forgotten);
     }
     const { version, facts: theirs } = readMessage(WELCOME, frame);
-    // A message with all values of a key may need several frames. Clients receive it, and peers send it.
+    // A read reply with all values of a key may span several frames. So let a client receive, and a node send, messages
+    // that are larger than one frame.
     channel.open(version, own ? { outBytes: LIMITS.messageBytes } : { inBytes: LIMITS.messageBytes });
     return theirs;
   } finally {
@@ -56,7 +57,7 @@ export async function greet(
 }
 
 /**
- * Ask the node at `address` (`host:port`) for the facts that it tells clients.
+ * Connect to `address` (`host:port`) as a client, and return the node's description (id, cluster, ring epoch).
  *
  * @throws {NetworkError} when the node cannot be reached; a `WireError` when it refuses, or is not a denamo node
  */

@@ -6,7 +6,7 @@
 import type { Hello, Refused } from "./messages/handshake.ts";
 import type { Facts, NodeFacts, Version } from "../../actors/node/facts.ts";
 
-/** Decide about a new connection. Returns why it is refused, or the version to speak. */
+/** Validate the first message of a new connection. Returns a refusal, or the protocol version to use. */
 export function validateHello({ version: theirs, facts }: Hello, own: NodeFacts): Refused | Version {
   if (!theirs) return { code: "bad-magic", message: "this port speaks only denamo's own protocol" };
   const { major, minor } = own.version;
@@ -21,7 +21,7 @@ function explainVersions(theirs: Version, { version: own, address }: NodeFacts):
     `${theirs.major}.${theirs.minor}: install a newer release of denamo ${older}`;
 }
 
-/** Returns why another node may not be a peer of this node; null if it may. */
+/** Check whether another node may connect as a peer. Returns the reason for refusing it, or null if it is accepted. */
 export function validatePeer(theirs: Facts, own: NodeFacts): Refused | null {
   const mismatch = (code: Refused["code"], what: string, here: unknown, there: unknown): Refused => ({
     code,
@@ -44,7 +44,8 @@ export function validatePeer(theirs: Facts, own: NodeFacts): Refused | null {
     const message = `another process, at ${theirs.address}, uses this node's id ${own.nodeId}`;
     return { code: "duplicate-id", message };
   }
-  // Accept an unknown node if its ring is newer: it may have just joined, and must be able to send that ring.
+  // Accept an unknown node if it has a newer ring than this node. It may have just joined the cluster, and needs the
+  // connection to send the newer ring.
   if (!own.isMember(theirs.nodeId) && theirs.epoch <= own.epoch) {
     const message = `node ${theirs.nodeId} is not in the ring of epoch ${own.epoch}`;
     return { code: "not-a-member", message };

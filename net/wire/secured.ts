@@ -32,7 +32,7 @@ export async function secured<E extends { readonly network: Network; readonly lo
   return { ...environment, network: new SecureNetwork(credentials, environment.log) };
 }
 
-/** Returns the network of an environment if it is {@link secured}; otherwise undefined. */
+/** Returns the environment's encrypted network (see {@link secured}), or undefined if it does not use encryption. */
 export function secureNetworkOf({ network }: { readonly network: Network }): SecureNetwork | undefined {
   return "sealKeys" in network ? network as SecureNetwork : undefined;
 }

@@ -26,20 +26,21 @@
  */
 
 /**
- * The node subtracts this from the age of every request, because a request may seem older than it is. So the node may
- * execute a request up to this long after its deadline, and clients wait even a little longer for the answer.
+ * A margin that the node subtracts from each request's estimated age, because the estimate may be too high. As a
+ * result, the node may execute a request up to this long after its deadline. Clients wait longer than this margin for
+ * an answer.
  */
 const ALLOWANCE_MS = 200;
-/** How far two monotonic clocks may drift apart, as a share of the time that passes. */
+/** The maximum drift between two monotonic clocks, as a fraction of the elapsed time. */
 const DRIFT = 0.001;
-/** The time on the wire starts again from the beginning after this many milliseconds, which is about 50 days. */
+/** Timestamps in frame headers wrap around after this many milliseconds, which is about 50 days. */
 const TURN_MS = 2 ** 32 - 1;
 
 /** One side of a connection. `nowMs` is always the time of this side's own monotonic clock, in milliseconds. */
 export interface SendTimes {
   /**
-   * Returns the time to write into the header of a frame that is sent now. It is a time of the listening side's clock;
-   * 0 if that clock is not known yet.
+   * Returns the timestamp for the header of a frame that is sent now. Timestamps use the clock of the node that
+   * accepted the connection. Returns 0 if the connecting side has no estimate of that clock yet.
    */
   stamp(nowMs: number): number;
   /**
@@ -49,7 +50,7 @@ export interface SendTimes {
   sentAt(stamp: number, nowMs: number): number;
 }
 
-/** The side that has accepted the connection. Both sides write times of this side's clock into their frames. */
+/** The end of a connection that accepted it (the server). All frame timestamps use the server's clock. */
 export class ListeningEnd implements SendTimes {
   stamp(nowMs: number): number {
     return toWire(nowMs);
@@ -61,7 +62,7 @@ export class ListeningEnd implements SendTimes {
   }
 }
 
-/** The side that has connected. It learns the other side's clock from the frames that it reads. */
+/** The end of a connection that opened it (the client). It estimates the server's clock from received timestamps. */
 export class DiallingEnd implements SendTimes {
   /** How far the other side's clock is ahead of this side's; null before anything was read. */
   #aheadMs: number | null = null;
@@ -75,7 +76,7 @@ export class DiallingEnd implements SendTimes {
   sentAt(stamp: number, nowMs: number): number {
     if (stamp === 0) return nowMs;
     const found = difference(stamp - 1, nowMs);
-    // A delayed frame makes the other clock seem less far ahead than it is. So keep the old estimate if it is larger.
+    // Network delay makes the measured clock offset too small. So the larger of the old and new estimates is better.
     const least = (this.#aheadMs ?? found) - DRIFT * (nowMs - this.#heardAt);
     this.#aheadMs = difference(found, least) > 0 ? found : least;
     this.#heardAt = nowMs;
@@ -83,7 +84,7 @@ export class DiallingEnd implements SendTimes {
   }
 }
 
-/** Converts a time to its form on the wire. There it begins with 1, because 0 means that the time is not known. */
+/** Converts a time to a timestamp for a frame header. Timestamps start at 1, because 0 means "unknown". */
 function toWire(ms: number): number {
   const isFirstTurn = ms >= 0 && ms < TURN_MS; // the usual case, in which no slow division is needed
   return 1 + Math.floor(isFirstTurn ? ms : ((ms % TURN_MS) + TURN_MS) % TURN_MS);

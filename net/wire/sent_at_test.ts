@@ -2,7 +2,7 @@ import fc from "fast-check";
 import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
 import { DiallingEnd, ListeningEnd } from "./sent_at.ts";
 
-Deno.test("a node knows to within 203 ms when a request was sent, whatever the two clocks show", () => {
+Deno.test("a node estimates a request's send time to within 203 ms, whatever the offset of the client's clock", () => {
   const clock = fc.double({ min: 0, max: 2 ** 33, noNaN: true });
   const delay = fc.integer({ min: 0, max: 100 });
   const delays = fc.array(delay, { minLength: 1, maxLength: 20 });
@@ -41,7 +41,7 @@ Deno.test("clocks that drift apart do not make a request seem late, even after h
   }
 });
 
-Deno.test("if a client's clock stood still for a while, its requests seem too old until it has received the next answer", () => {
+Deno.test("after a client's clock has stood still, the node overestimates the age of its requests until the client gets an answer", () => {
   const [node, client] = [new ListeningEnd(), new DiallingEnd()];
   client.sentAt(node.stamp(0), 0);
   // The client's clock stood still for a minute, so its request seems to be a minute old.

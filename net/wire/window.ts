@@ -10,7 +10,7 @@
 
 import { LIMITS } from "../../actors/runtime/limits.ts";
 
-/** The limit of one connection. It starts low and grows with every answer. */
+/** Limits the number of in-flight requests on one connection. The limit starts low and grows with every answer. */
 export class Window {
   /** How many requests may be under way now. */
   size: number = LIMITS.firstRequests;
@@ -21,7 +21,7 @@ export class Window {
   }
 }
 
-/** The size of the largest recent answer is multiplied by this at every answer, so that one large answer fades. */
+/** Each answer multiplies the tracked maximum answer size by this factor, so that an old peak is soon forgotten. */
 const ANSWER_DECAY = 0.9;
 
 /** Counts the requests of one connection, and decides when the node must not read more of them. */
@@ -38,7 +38,7 @@ export class InFlight {
     this.#bytes += sizeBytes;
   }
 
-  /** Record that `count` requests have ended. Their total size is `sizeBytes`, that of their answers `answerBytes`. */
+  /** Record that `count` requests have ended. The requests total `sizeBytes`, and their answers total `answerBytes`. */
   end(sizeBytes: number, answerBytes = 0, count = 1): void {
     this.count -= count;
     this.#bytes -= sizeBytes;
@@ -46,8 +46,8 @@ export class InFlight {
   }
 
   /**
-   * Whether the node must read no more requests for now: `most` requests or too many bytes are under way, or the client
-   * does not read its answers, of which `queuedBytes` wait to be sent.
+   * Whether the node must pause reading requests. It pauses if `most` requests or too many bytes are in flight. It also
+   * pauses if too many bytes of answers (`queuedBytes`) are waiting for the client to read them.
    */
   isFull(most: number, queuedBytes: number): boolean {
     return this.count >= most ||

@@ -29,7 +29,7 @@ const SCRATCH_BYTES = BY_REFERENCE_BYTES - 1;
 /** Buffer for encoded changes. Later calls reuse it, because `Journal.append` copies the bytes. */
 let scratch = new Uint8Array(SCRATCH_BYTES);
 
-/** Describes a change in a segment, but does not contain its record. */
+/** The metadata of a change in a log segment: its key, position and size, but not the stored value. */
 export interface Placed {
   /** The sequence number of the change. It is greater than that of every earlier change. */
   readonly sequence: number;
@@ -45,7 +45,7 @@ export interface PlacedChange extends Placed {
   readonly record: Uint8Array | null;
 }
 
-/** A decoded journal record. It has either a store id or changes. Its byte arrays are views of the payload. */
+/** A decoded journal record: either the store's id or a list of key changes. Its arrays point into the payload. */
 export interface Content {
   readonly storeId: Uint8Array | null;
   readonly changes: readonly PlacedChange[];
@@ -64,7 +64,7 @@ export function changeBytes(keyBytes: number, recordBytes: number): number {
   return CHANGE_HEADER_BYTES + keyBytes + (recordBytes === REMOVED ? 0 : recordBytes);
 }
 
-/** Encode changes as parts of a payload, valid until the next call. The first change gets the number `sequence`. */
+/** Encode changes for the journal, numbering them from `sequence`. The next call overwrites the returned buffers. */
 export function encodeChanges(changes: readonly Change[], sequence: number): Uint8Array[] {
   const parts: Uint8Array[] = [];
   let from = 0;

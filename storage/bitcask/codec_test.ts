@@ -48,7 +48,7 @@ Deno.test("bitcask codec: decoding returns the encoded changes with their sequen
   fc.assert(property);
 });
 
-Deno.test("bitcask codec: the encoder does not reuse the memory of parts that a journal still needs", () => {
+Deno.test("bitcask codec: encoding a batch does not overwrite the large buffers returned for an earlier batch", () => {
   const large = (fill: number) => {
     return [4000, 4000, BY_REFERENCE_BYTES, BY_REFERENCE_BYTES].map((sizeBytes, i) => ({
       partition: i,

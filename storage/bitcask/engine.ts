@@ -261,7 +261,7 @@ class BitcaskEngine implements Engine, Cleanable {
     this.#hints.forgetBefore(segment);
   }
 
-  /** See {@link Cleanable.rewrite}. If records are damaged, copies the others, then throws an {@link EngineError}. */
+  /** Append a segment's live records to the log again. Skips damaged records, and finally throws if any were live. */
   *rewrite(segment: number, sliceBytes: number): Generator<number, void, void> {
     const journal = this.#journal;
     const keydir = this.#keydir;
@@ -300,8 +300,8 @@ class BitcaskEngine implements Engine, Cleanable {
     }
     if (this.#id.segment !== segment) return;
     this.#id = appendStoreId(journal, this.#id.bytes);
-    // After a restart, sequence numbers continue from the last change in the log. This segment may have the only
-    // changes and is about to be removed, so append an empty change.
+    // A restart recovers the sequence counter from the last change in the log. The segment that is about to be removed
+    // may hold the log's only changes. So append a no-op change, which preserves the counter.
     this.#append([NOTHING]);
   }
 }

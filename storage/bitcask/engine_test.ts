@@ -127,7 +127,7 @@ Deno.test("bitcask: opening a store creates missing hint files, and removes thos
   await world.settle(engine.close());
 });
 
-Deno.test("FAULTS 48: if the newest hint files have no segments, the end of the log is missing, and opening fails", async () => {
+Deno.test("FAULTS 48: opening fails if the newest segments are missing while their hint files still exist", async () => {
   const world = await smallStore();
   const last = names(world).filter((name) => name.endsWith(".log")).sort().at(-1)!;
   const number = Number.parseInt(last);

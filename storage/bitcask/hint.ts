@@ -44,7 +44,7 @@ export class HintEncoder {
   /** The offset in the segment at which the last added record ends. */
   end = SEGMENT_HEADER_BYTES;
 
-  /** @param onChunk called with the bytes after the header, in order; they are valid only during the call */
+  /** @param onChunk receives the hint file's body, chunk by chunk; a chunk is valid only during the callback */
   constructor(onChunk: (bytes: Uint8Array) => void) {
     this.#onChunk = onChunk;
   }

@@ -29,7 +29,7 @@ export class Hints {
   #journal: Journal | null = null;
   /** Maps the number of a segment to the size of its hint file. */
   readonly #sizes = new Map<number, number>();
-  /** Damaged segments. They get no hint file, so that the next process reads them and finds the damage. */
+  /** Damaged segments. They get no hint file, so that the next startup reads them in full and finds the damage. */
   readonly #damaged = new Set<number>();
   /** Segments that had no valid hint file when the journal was opened. */
   #missing: number[] = [];
@@ -41,7 +41,7 @@ export class Hints {
     this.#options = options;
   }
 
-  /** See `JournalOptions.knownEnd`. */
+  /** Returns the segment offset up to which a valid hint file covers the records, or null without a valid hint file. */
   readonly knownEnd = ({ number, seed }: SegmentIdentity): number | null => {
     const found = this.#read(number);
     if (found === "damaged") {
@@ -88,7 +88,7 @@ export class Hints {
     this.#run();
   }
 
-  /** Remove the hint file of a damaged segment, so that the next process reads the whole segment and repairs it. */
+  /** Remove the hint file of a damaged segment, so that the next startup reads the whole segment and repairs it. */
   distrust(segment: number): void {
     if (this.#damaged.has(segment)) return;
     this.#damaged.add(segment);
@@ -124,8 +124,8 @@ export class Hints {
   }
 
   /**
-   * Write the hint file of a segment again if it differs from the result of `encoder`, which has read all records.
-   * Returns null if the old file was correct or missing, or described an earlier state of the segment.
+   * Compare a segment's hint file with the expected one from `encoder`, and rewrite the file if they differ. Returns a
+   * damage report if the file was corrupt or wrong. Returns null if it was correct, missing or merely out of date.
    */
   #check({ number, seed }: SegmentIdentity, encoder: HintEncoder): Damage | null {
     const hint = this.#read(number);
@@ -190,7 +190,7 @@ export class Hints {
     }
   }
 
-  /** Write the hint file of a segment. If this fails, the next process reads the whole segment instead. */
+  /** Write the hint file of a segment. If this fails, the next startup reads the whole segment instead. */
   async #write(journal: Journal, segment: number): Promise<void> {
     const { disk, log } = this.#options;
     const temporary = `${this.#path(segment)}.tmp`;

@@ -10,7 +10,7 @@
 
 interface Group {
   readonly durable: Promise<void>;
-  /** The sequence number of the group's first change. Those of its other changes follow without gaps. */
+  /** The sequence number of the first change in the group. The following changes are numbered consecutively. */
   readonly first: number;
   /** The records of the changes, in order; null for a removal. */
   readonly records: (Uint8Array | null)[];

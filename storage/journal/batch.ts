@@ -9,11 +9,11 @@ import { putBytes } from "../../actors/runtime/bytes.ts";
 import { crc32c } from "../../actors/runtime/crc32c.ts";
 import { ALIGNMENT_BYTES, putRecordHeader, RECORD_HEADER_BYTES, recordBytes } from "./format.ts";
 
-/** Short parts of records are copied into a slab: a buffer of about this size. */
+/** The usual maximum size of a buffer (slab) into which small pieces of records are copied before they are written. */
 const SLAB_BYTES = 256 * 1024;
 /** Initial size of the buffer for records. It is small because most journals write little, and it grows as needed. */
 const FIRST_SLAB_BYTES = 4 * 1024;
-/** A part of a payload with at least this size is not copied, but written from the array that the caller passed. */
+/** Payload pieces of at least this size are not copied. They are written to disk directly from the caller's array. */
 export const BY_REFERENCE_BYTES = 32 * 1024;
 
 /** Encodes records and keeps them, in order, until they are written to the file. */
@@ -24,10 +24,10 @@ export class RecordBuffer extends ByteWriter {
   end: number;
   readonly #seed: number;
   #pieces: Uint8Array[] = [];
-  /** Bytes of the slab before this index are already in `#pieces`, the list of arrays to write. */
+  /** The index in the current buffer of the first byte that is not yet in `#pieces`, the list of arrays to write. */
   #from = 0;
 
-  /** @param seed the seed of the segment @param start the offset of the first record @param slab memory to reuse */
+  /** @param seed the segment's checksum seed @param start the first record's offset @param slab a buffer to reuse */
   constructor(seed: number, start: number, slab = new Uint8Array(FIRST_SLAB_BYTES)) {
     super(0);
     this.#seed = seed;
@@ -72,7 +72,7 @@ export class RecordBuffer extends ByteWriter {
     return this.#pieces;
   }
 
-  /** Call this after writing the records to the file. Returns memory for the next buffer, unless it is too large. */
+  /** Call this after the records were written. Returns the internal buffer for reuse, unless it is too large. */
   release(): Uint8Array<ArrayBuffer> | undefined {
     this.#pieces = [];
     return this.target.length > SLAB_BYTES ? undefined : this.target;

@@ -98,9 +98,9 @@ interface OpenSegment {
 }
 
 /**
- * Copy the intact records of `from` to the new segment `to`. Append the record `last` (if not null) and an
- * `END_RECORD`. Then read the copy back, and compare its checksum with `from.digest` (from an earlier read of `from`),
- * or else with the checksum of the records just read.
+ * Copy the intact records of segment `from` to the new segment `to`. Append the record `last` (if not null) and an
+ * `END_RECORD`. Then read the copy back and verify its checksum. The expected checksum is `from.digest` if that is
+ * given; otherwise it is computed while copying.
  *
  * @throws {DiskError} `io` if the records in the copy differ from those in `from`
  */
@@ -117,7 +117,7 @@ export async function copyRecords(
   };
   const append = (type: number, payload: Uint8Array) => {
     buffer.append(type, [payload], SEGMENT_HEADER_BYTES);
-    // A long payload is not copied into the buffer, and it is valid only during this call. So write it now.
+    // The buffer holds a large payload only by reference, and the payload is invalid after this call. So flush now.
     if (payload.length >= BY_REFERENCE_BYTES || buffer.end - buffer.start >= FLUSH_BYTES) flush();
   };
   const scan = await scanSegment(from.file, from.seed, from.sizeBytes, append, onSlice);

@@ -16,7 +16,7 @@ export const SEGMENT_HEADER_BYTES = 64;
 export const RECORD_HEADER_BYTES = 16;
 /** The offset of every record in its segment is a multiple of this. */
 export const ALIGNMENT_BYTES = 8;
-/** Type of an end record: everything before it in the segment is durable. Other records have types from 1 to 255. */
+/** The record type of a marker which says that all earlier data in the segment is durable. Other types are 1 to 255. */
 export const END_RECORD = 0;
 
 const HEADER_COPY_BYTES = 32;
@@ -76,7 +76,7 @@ export interface RecordHeader {
   readonly type: number;
   readonly payloadBytes: number;
   readonly payloadCrc: number;
-  /** When the record was written, everything before this offset of the segment was durable. A multiple of 8. */
+  /** The offset up to which the segment was already durable when this record was written. A multiple of 8. */
   readonly durable: number;
 }
 

@@ -112,7 +112,7 @@ export class Journal extends Writer {
     return this.written.number;
   }
 
-  /** The creation time of the lock file (`Disk.birthMs`). It distinguishes this directory from a copy of it. */
+  /** The creation time of the journal's lock file. It differs in a copy of the directory, so copies are detected. */
   get birthMs(): number | null {
     return this.#options.disk.birthMs(lockOf(this.#options.directory));
   }
@@ -195,8 +195,8 @@ export class Journal extends Writer {
   }
 
   /**
-   * Read all segments in slices. `onFound` gets each record and each damaged range, even if the damage loses no data.
-   * `onEnd` is called at the end of each segment. @throws {EngineError} `exhausted` if no file descriptor is left
+   * Read all segments, with pauses so that other work can run. Calls `onFound` for each record and each damaged range,
+   * and `onEnd` after each segment. @throws {EngineError} `exhausted` if no file descriptor is left
    */
   async inspect(
     onProgress: (fraction: number) => void,
@@ -219,7 +219,7 @@ export class Journal extends Writer {
       } catch (error) {
         if (passes(error)) throw error; // no file descriptor was left, so the file may be intact
         const damage = { kind: "damage", offset: 0, end: sizeBytes, detail: String(error) } as const;
-        // Reading also fails if the owner has removed the segment meanwhile. This is no damage.
+        // A read also fails if the segment was deleted meanwhile. Report damage only if the segment still exists.
         if (this.find(number)) onFound(segment, { ...damage, wasWritten: true });
       }
       onEnd(segment);

@@ -312,7 +312,7 @@ Deno.test("FAULTS 40: several flipped bits in the last synced record count as da
   }
 });
 
-Deno.test("FAULTS 40: a last record of zeros counts as an unfinished write only if nothing shows that it was synced", async () => {
+Deno.test("FAULTS 40: a zeroed last record counts as corrupt if later bytes prove that it was synced, and otherwise as a torn write", async () => {
   for (const isEndLost of [false, true]) {
     const world = simulatedWorld(1);
     const { journal } = await open(world);
@@ -691,7 +691,7 @@ Deno.test("FAULTS 40: if the disk misreads the data after a damaged record, no o
   }
 });
 
-Deno.test("FAULTS 40: damage to a record that a repair has copied counts as damage, not as an unfinished write", async () => {
+Deno.test("FAULTS 40: after a segment was repaired, a flipped bit in its last record is reported as corruption, not as a torn write", async () => {
   const world = await written(5);
   world.disk.flipBit(FIRST, offsets(world)[2]!.offset + 18);
   await open(world);
@@ -747,7 +747,7 @@ Deno.test("journal: the segment in FORMAT.md is read as documented", async () =>
   ]);
 });
 
-Deno.test("journal: a record that was missing after a restart does not return after a power cut", async () => {
+Deno.test("journal: a failed append that is absent after a restart does not reappear after a power cut", async () => {
   for (let seed = 1; seed <= 50; seed++) {
     const world = simulatedWorld(seed);
     const { journal } = await open(world);

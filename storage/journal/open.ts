@@ -41,13 +41,13 @@ export async function recover(options: JournalOptions, replay: Replay): Promise<
   for (const file of files) segments.push(await inspect(options, file, file === files.at(-1), counted));
   const newest = segments.at(-1);
   if (newest?.isUnread && segments.some(({ damage }) => damage.some(isCorrupt))) {
-    // Data was lost, so the newest segment will be replaced by a copy that also has a record of the loss. Read the
-    // whole segment now: its checksum is needed to verify that copy.
+    // Data was lost. Recovery will copy the newest segment and append a record that notes the loss. Verifying the copy
+    // needs the original's checksum, so read the whole segment now, although it was skipped before.
     const readingAll = { ...options, knownEnd: () => null };
     segments[segments.length - 1] = await inspect(readingAll, newest.file, true, counted);
   }
   const unread = new Set(segments.filter(({ isUnread }) => isUnread).map(({ file }) => file.number));
-  // A second segment is created only after records are durable. So if no record is left, durable data was lost.
+  // A journal with a segment number above 1 once had durable records. If it has no records now, they were lost.
   const isEmptied = records === 0 && unread.size === 0 && (numbers.at(-1) ?? 1) > 1;
   const damage = segments.flatMap((segment) => segment.damage)
     .map((one): Damage => isEmptied ? { ...one, kind: "corrupt" } : one);
@@ -67,7 +67,7 @@ export async function recover(options: JournalOptions, replay: Replay): Promise<
         complete.push(segment);
       }
     }
-    // The last process may have created or removed files without syncing the directory.
+    // The previous process may have created or removed files without syncing the directory.
     await disk.syncDirectory(directory);
     return { complete, unread, damage, continuation };
   } catch (error) {
@@ -108,7 +108,7 @@ function checkFiles(disk: Disk, directory: string, numbers: readonly number[]): 
     const header = found?.number === number ? found : null;
     const problem = found ? `the file contains segment ${found.number}` : "the header is damaged";
     const previous = files.at(-1);
-    // If damage was once cut out of the previous segment, its size no longer matches the size in this header.
+    // The header stores the previous segment's size. Ignore that size if a repair has rewritten the previous segment.
     if (header && previous && !wasDamaged(disk, previous.path)) previous.expectedBytes = header.previousBytes;
     files.push({ number, path, sizeBytes: file.size(), header, problem, expectedBytes: null });
   }
@@ -117,10 +117,10 @@ function checkFiles(disk: Disk, directory: string, numbers: readonly number[]): 
 
 interface Inspected {
   readonly file: SegmentFile;
-  /** If the segment ends with end records, the offset of the first of them. Otherwise null. */
+  /** The offset at which the segment's trailing `END_RECORD` markers begin. Null if it does not end with a marker. */
   readonly endedAt: number | null;
   readonly digest: number;
-  /** Whether reading was skipped, because the owner already knows the segment's records (`JournalOptions.knownEnd`). */
+  /** Whether the segment was not read, because the caller already knows its records, for example from a hint file. */
   readonly isUnread: boolean;
   readonly damage: readonly Damage[];
   /** Whether the segment must be replaced by a copy without the damage. */
@@ -155,7 +155,7 @@ async function inspect(
     undecodable.push({ kind: "corrupt", path, offset, detail: "the record cannot be decoded" });
   };
   const { damage: found, endedAt, digest } = await scanSegment(file, seed, sizeBytes, onRecord);
-  // No data is lost, but report this now: the newest segment will be copied, and the copy will have an intact header.
+  // Report a damaged header copy now, although no data is lost. Recovery may rewrite the segment, which hides it.
   if (isNewest && !header.isIntact) report("rebuilt", 0, "one of two copies of the header is damaged");
   for (const { offset, detail, isTorn } of found) {
     report(isNewest && isTorn ? "torn-tail" : "corrupt", offset, detail);
@@ -183,8 +183,8 @@ async function continueWith(
   if (header === null || endedAt === null || mustMend || loss !== null) {
     return await mend(options, newest, loss);
   }
-  // Cut off the trailing `END_RECORD` markers: if the previous process failed to sync them, they may never reach the
-  // disk, and would leave a gap before new records. The sync below also makes an earlier `truncate` durable.
+  // Truncate the trailing `END_RECORD` markers. If the previous process failed to sync them, they may never reach the
+  // disk, and would leave a hole before new records. Then sync, which also covers truncations by that process.
   const file = disk.open(path, { write: true });
   try {
     file.truncate(endedAt);
@@ -196,7 +196,7 @@ async function continueWith(
   return { file, segment: { number, seed: header.seed, sizeBytes: endedAt } };
 }
 
-/** Replace a segment by a copy of its intact records. Append the record `loss` unless it is null. */
+/** Replace a segment by a copy of its intact records. If `loss` is given, append it: it records that data was lost. */
 async function mend(
   { disk, directory, random }: JournalOptions,
   { file: { number, path, sizeBytes, header }, digest, damage }: Inspected,

@@ -27,9 +27,9 @@ export interface JournalOptions extends Pick<Environment, "disk" | "clock" | "ra
    */
   readonly knownEnd?: (segment: SegmentIdentity) => number | null;
   /**
-   * Called if durable data was lost, after all readable records were replayed. Returns a record that tells later
-   * processes of the loss. The journal writes it in the same step that removes the damage, and replays it at once. If
-   * this function throws, the journal is not opened, and none of its records are changed.
+   * Called after replay if durable data was lost. The callback returns a record that notes the loss for later startups.
+   * The journal writes this record atomically with the repair, and replays it at once. If the callback throws, the
+   * journal is not opened, and none of its records are changed.
    */
   readonly lossRecord?: () => LossRecord;
 }

@@ -34,7 +34,7 @@ export interface FoundRecord {
   /** The offset at which the next record begins. */
   readonly end: number;
   readonly type: number;
-  /** When the record was written, everything before this offset of the segment was durable. */
+  /** The offset up to which the segment was already durable when this record was written. */
   readonly durable: number;
   /** Valid until the next record is read. */
   readonly payload: Uint8Array;
@@ -56,7 +56,7 @@ export interface FoundDamage {
 const WINDOW_BYTES = 1 << 20;
 /** Disks write whole sectors of at least this size. So a write that a crash interrupts ends between two sectors. */
 const SECTOR_BYTES = 512;
-/** Bytes count as damaged if they fail their checksum in this many readings. */
+/** Data is read up to this many times. It counts as damaged only if its checksum fails every time. */
 export const READ_TRIES = 4;
 
 /** The part of a file that is in memory. It moves forward as the file is read. */
@@ -115,7 +115,7 @@ export function* readSegment(
     while (next < end && headerAt(next) === null) next += ALIGNMENT_BYTES;
     return next;
   };
-  /** Returns the record at `offset`, or the damage if only its header is intact, or null if the header is damaged. */
+  /** Read the record at `offset`. Returns a damage report if the payload is bad, and null if the header is bad. */
   const recordAt = (offset: number): FoundRecord | FoundDamage | null => {
     const header = headerAt(offset);
     if (header === null) return null;
@@ -163,9 +163,9 @@ function isZero(bytes: Uint8Array, from: number, to: number): boolean {
 }
 
 /**
- * Whether these damaged bytes, which begin at `offset` in the file, were certainly written completely: rules 2 and 3 in
- * the section "Lost data or a crash" of `storage/FORMAT.md`. `flipped` searches for a single flipped bit that explains
- * the damage. It returns the index of the byte with this bit, or -1.
+ * Whether a torn write can be ruled out as the cause of the damage in `bytes`, which begin at `offset` in the file.
+ * `storage/FORMAT.md`, "Lost data or a crash", has the rules (2 and 3). The callback `flipped` looks for a single
+ * flipped bit that explains the damage, and returns the index of its byte, or -1.
  */
 function isWhole(bytes: Uint8Array, offset: number, flipped: () => number): boolean {
   const endOfSector = (at: number) =>
@@ -197,7 +197,7 @@ const DIFFERENCE = Uint32Array.from({ length: 256 }, (_, byte) => {
 /** Find the bit that must be flipped to give `bytes` this CRC-32C. Returns the index of its byte, or -1. */
 function bitFlippedIn(bytes: Uint8Array, expected: number): number {
   const difference = (crc32c(bytes) ^ expected) >>> 0;
-  // `flips[bit]` shows how the checksum changes if this bit of the byte at `at` is flipped. The loop begins at the end.
+  // `flips[bit]` is the change in the checksum if that bit of `bytes[at]` is flipped. `at` starts at the last byte.
   const flips = Uint32Array.from({ length: 8 }, (_, bit) => DIFFERENCE[1 << bit]!);
   for (let at = bytes.length - 1; at >= 0; at--) {
     for (let bit = 0; bit < 8; bit++) {

@@ -31,15 +31,15 @@ const SLICE_BYTES = 256 * 1024;
 const MOST_END_BYTES = 64 * RECORD_HEADER_BYTES;
 const NAME = /^(\d{10})(\.[a-z]+)$/;
 
-/** Returns the path of a segment, or with another `suffix` the path of the companion file beside the segment. */
+/** Returns the path of a segment file. Pass another `suffix` for a file that belongs to it, such as its hint file. */
 export function segmentPath(directory: string, number: number, suffix = SUFFIX): string {
   return `${directory}/${String(number).padStart(10, "0")}${suffix}`;
 }
 
 /**
- * List the numbers of the segments in a directory, in ascending order. `rubbish` has files to delete: temporary files,
- * and companion files of removed segments. `taken` has missing segments that were newer than all others, but still have
- * companion files. Somebody must have deleted these segments, because the journal never removes its newest one.
+ * List a journal's directory. `numbers` are the segment numbers, in ascending order. `rubbish` lists files to delete:
+ * temporary files, and companion files (such as hint files) of removed segments. `taken` lists segments that were
+ * deleted from outside: their companion file exists, and their number is higher than that of every existing segment.
  */
 export function listSegments(
   disk: Disk,
@@ -63,7 +63,7 @@ export function listSegments(
   return { numbers: [...numbers], taken: stray.filter((number) => number > last), rubbish };
 }
 
-/** Read the header of an open segment. Returns null if both copies are damaged in {@link READ_TRIES} readings. */
+/** Read a segment's header, which is stored twice. Returns null if both copies are still damaged after retries. */
 export function readHeader(file: DiskFile): SegmentHeader | null {
   const bytes = new Uint8Array(SEGMENT_HEADER_BYTES);
   let header: SegmentHeader | null = null;
@@ -86,8 +86,8 @@ export function endsAt(file: DiskFile, seed: number, offset: number, mustBeClose
 }
 
 /**
- * Read a segment up to the offset `end` while the journal is in use. Yields the damaged ranges, and all records except
- * end records. With `findsHarmless`, also yields damage that loses no data. @throws {EngineError}
+ * Read a segment up to the offset `end` while the journal is in use. Yields damaged ranges, and all records except
+ * `END_RECORD` markers. If `findsHarmless` is true, also yields damage that loses no data. @throws {EngineError}
  */
 export function* readWritten(
   { disk, directory }: Pick<JournalOptions, "disk" | "directory">,
@@ -121,7 +121,7 @@ export function* readWritten(
 export interface Scan {
   /** The damaged ranges. `isTorn` is true if a crash in the middle of a write may have caused the damage. */
   readonly damage: readonly (FoundDamage & { readonly isTorn: boolean })[];
-  /** If the segment ends with end records, the offset of the first of them. Otherwise null. */
+  /** The offset at which the segment's trailing `END_RECORD` markers begin. Null if it does not end with a marker. */
   readonly endedAt: number | null;
   /** A checksum over all records. It shows whether two readings returned the same records. */
   readonly digest: number;
@@ -197,7 +197,7 @@ export async function createSegment(
     await disk.syncDirectory(directory);
   } catch (error) {
     if (isExhausted(error)) throw error; // the directory was not synced yet, so the caller can try again
-    // The sync failed, so the rename may not be durable. Throw `io` even for a full disk: callers do not retry `io`.
+    // The rename may not be durable, and retrying a failed sync is unsafe. So throw `io`, which callers never retry.
     throw new DiskError("io", directory, String(error));
   }
   return disk.open(path, { write: true });

@@ -173,14 +173,14 @@ export class Writer {
     return batch.settled.promise;
   }
 
-  /** Make all records durable, then write an end record, which says so. The file is closed even if this fails. */
+  /** Sync all records, append an `END_RECORD` marker, and close the file. The file is closed even after a failure. */
   async close(): Promise<void> {
     this.#closing = true;
     try {
       if (passes(this.refusal)) this.#start();
       await this.#idle;
       await this.sync();
-      // Append the end record after the sync. It must never be on disk without the records before it.
+      // The end marker claims that all earlier records are durable, so append it only after the sync.
       this.append(END_RECORD, []);
       await this.sync();
     } finally {
@@ -306,7 +306,7 @@ export class Writer {
     }
   }
 
-  /** Sync the file. Any failure poisons the writer, even a full disk: the kernel may have dropped written data. */
+  /** Sync the file. A failed sync may lose written data, so after any failure the writer refuses all appends. */
   async #sync(): Promise<void> {
     if (!this.#unsynced) return;
     this.#durableEnd = this.#writtenEnd;

@@ -94,7 +94,7 @@ export class Arena {
     return this.#fields[FIELDS * entry + KEY]! >>> 16;
   }
 
-  /** The number that `setSegment` has stored for an entry: usually the log segment that has the key's last change. */
+  /** Returns the number stored with `setSegment`. It is usually the log segment that has the key's latest change. */
   segment(entry: number): number {
     return this.#fields[FIELDS * entry + SEGMENT]!;
   }
@@ -115,7 +115,7 @@ export class Arena {
     return this.bytes(entry).subarray(offset, offset + sizeBytes);
   }
 
-  /** The bytes of the slab that has an entry's key. The record follows the key, unless the record is large. */
+  /** Returns the buffer that contains an entry's key. A small record is stored in the same buffer, after the key. */
   bytes(entry: number): Uint8Array {
     return this.#slabs[this.#fields[FIELDS * entry + SLAB]!]!.bytes;
   }
@@ -177,13 +177,13 @@ export class Arena {
     return this.keyBytes(entry) + (recordBytes < LARGE_BYTES ? recordBytes : 0);
   }
 
-  /** Store the record of an entry, and its key, which begins at `from[keyAt]`. */
+  /** Store an entry's key and record. The key is copied from the array `from`, starting at the index `keyAt`. */
   #store(entry: number, from: Uint8Array, keyAt: number, record: Uint8Array): void {
     const keyBytes = this.keyBytes(entry);
     this.#fields[FIELDS * entry + RECORD_BYTES] = record.length;
     this.liveBytes += keyBytes + record.length;
     const isLarge = record.length >= LARGE_BYTES;
-    // The record may be a view that would keep a much larger buffer in memory. Then copy it.
+    // Copy a large record if it is a view into a much larger buffer, so that the buffer can be garbage-collected.
     if (isLarge) {
       const wastes = record.buffer.byteLength > record.length + LARGE_BYTES;
       this.#large.set(entry, wastes ? record.slice() : record);

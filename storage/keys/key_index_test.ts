@@ -75,7 +75,7 @@ Deno.test("planted bug is caught: the key table keeps removed keys, or the key o
   planted(KeyOrder.prototype, "remove", () => {});
 });
 
-Deno.test("key index: memory with mostly dead data is freed, and bytes that were returned never change", () => {
+Deno.test("key index: the memory of overwritten records is freed, and buffers returned by get() never change", () => {
   const index = new KeyIndex();
   const keys = Array.from({ length: 5000 }, (_, i) => new TextEncoder().encode(`key ${i}`));
   const given: { view: Uint8Array; fill: number }[] = [];
@@ -92,7 +92,7 @@ Deno.test("key index: memory with mostly dead data is freed, and bytes that were
   assert(held <= 2 * live + 2 * 256 * 1024, `${held} bytes held for ${live}`);
 });
 
-Deno.test("key index: scans return all keys in order, after many, few or no new keys", () => {
+Deno.test("key index: a scan returns all keys in order, however many keys were added since the previous scan", () => {
   const index = new KeyIndex();
   const twin: Twin = new Map();
   let serial = 0;

@@ -11,7 +11,7 @@ import type { Arena } from "./arena.ts";
 import type { KeyTable } from "./key_table.ts";
 import { sorting } from "./sort_entries.ts";
 
-/** A scan sorts all keys again if the keys added since the last scan exceed both this number and 25% of all keys. */
+/** The sorted order is discarded when the number of new, unsorted keys exceeds both this and 25% of the sorted keys. */
 const ADDED = 1024;
 
 /** Keys in ascending order. Their entry numbers in the {@link Arena} are `sorted[from]` to `sorted[to - 1]`. */
@@ -28,7 +28,7 @@ export class KeyOrder {
   #count = 0;
   #added: number[] = [];
 
-  /** @param table has all entries of the partition */
+  /** @param table the hash table that contains all entries of the partition */
   constructor(arena: Arena, table: KeyTable) {
     this.#arena = arena;
     this.#table = table;

@@ -54,7 +54,7 @@ export class KeyTable {
     while (slots[2 * hole + 1] !== entry + 1) hole = (hole + 1) & mask;
     for (let slot = (hole + 1) & mask; slots[2 * slot + 1] !== 0; slot = (slot + 1) & mask) {
       const home = slots[2 * slot]! & mask;
-      // Searches for this entry begin at the slot `home`. They would miss it if it moved to a free slot before `home`.
+      // Do not move an entry to a slot before its home slot: lookups start probing at `home`, and would miss it.
       if (((slot - home) & mask) < ((slot - hole) & mask)) continue;
       slots[2 * hole] = slots[2 * slot]!;
       slots[2 * hole + 1] = slots[2 * slot + 1]!;

@@ -21,8 +21,8 @@ const WORD_BYTES = 4;
 const BUCKETS = 256;
 
 /**
- * Sort entry numbers by key, in place. Yields after each step of `step` entries, so that other work can run. All keys
- * must be different, but must begin with the same `depth` bytes.
+ * Sort entry numbers by key, in place. Yields after every `step` entries, so that other work can run. The keys must be
+ * distinct, and must share a common prefix of `depth` bytes.
  */
 export function* sorting(arena: Arena, entries: Int32Array, step = STEP, depth = 0): Generator<void, void> {
   if (entries.length <= step) return sortBehind(arena, entries, depth);
@@ -49,7 +49,7 @@ export function* sorting(arena: Arena, entries: Int32Array, step = STEP, depth =
   }
 }
 
-/** Reorder `entries` and `words` (4 key bytes each) by bucket. Returns each bucket's start index, then the length. */
+/** Group `entries` and their key bytes (`words`) by bucket. Returns the bucket boundaries as an array of indexes. */
 function scatter(entries: Int32Array, words: Uint32Array, bucketOf: (word: number) => number): Uint32Array {
   const starts = new Uint32Array(BUCKETS + 1);
   for (let i = 0; i < words.length; i++) starts[bucketOf(words[i]!) + 1]!++;
@@ -70,7 +70,7 @@ function sortBehind(arena: Arena, entries: Int32Array, depth: number, words?: Ui
   const count = entries.length;
   if (count <= FEW) return void entries.sort((a, b) => arena.compare(a, b));
   const pairs = new BigUint64Array(count);
-  // The upper 32 bits of each pair hold four key bytes. Deno runs only on little-endian CPUs, so they come second.
+  // View each 64-bit sort value as two halves. On little-endian CPUs, the high half (the key bytes) comes second.
   const halves = new Uint32Array(pairs.buffer);
   for (let i = 0; i < count; i++) {
     halves[2 * i] = entries[i]!;
@@ -92,8 +92,8 @@ function sortBehind(arena: Arena, entries: Int32Array, depth: number, words?: Ui
 }
 
 /**
- * Move the keys that are shorter than `depth` bytes to the front, sorted by length. Returns how many there are. All
- * keys must be equal in their first `depth` bytes when padded with zeros, so their length decides their order.
+ * Move the keys that are shorter than `depth` bytes to the front, and return their count. The caller guarantees that
+ * all keys, padded with zeros, have the same first `depth` bytes. So the short keys are sorted by length alone.
  */
 function endedFirst(arena: Arena, entries: Int32Array, depth: number): number {
   const ended = entries.filter((entry) => arena.keyBytes(entry) < depth);

@@ -41,7 +41,7 @@ export class Background {
   readonly #compacting = new Activity("compacting");
   /** Number of running calls of `compactAll` and `mend`. While there are any, `wake` starts no compaction. */
   #callers = 0;
-  /** Resolves when the disk is too full for an edit of the manifest. Then a new promise replaces it. */
+  /** Resolves when a manifest write finds the disk full. The field is then set to a new promise for the next time. */
   #full = Promise.withResolvers<EngineError>();
   #isStopping = false;
   /** The last key that was compacted in each level. The next compaction of the level begins after this key. */
@@ -154,7 +154,7 @@ export class Background {
     });
   }
 
-  /** Wait until a task has ended. If the disk is full, reject at once, although the task still waits for space. */
+  /** Wait for a background task. Rejects early if the disk is full; the task itself keeps waiting for free space. */
   async #done(task: Promise<unknown>): Promise<void> {
     const failure = await Promise.race([task, this.#full.promise]);
     if (failure !== null) throw failure;

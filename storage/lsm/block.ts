@@ -131,7 +131,7 @@ const ENTRY_OVERHEAD_BYTES = 15;
 export class BlockBuilder extends ByteWriter {
   entries = 0;
   #restarts: number[] = [];
-  /** An array that begins with the last added key. It stays valid after {@link BlockBuilder.finish}. */
+  /** A buffer whose first bytes are the last added key. It stays valid after {@link BlockBuilder.finish}. */
   readonly lastKey: Uint8Array = new Uint8Array(TABLE_KEY_BYTES);
   lastKeyBytes = 0;
 
@@ -149,7 +149,7 @@ export class BlockBuilder extends ByteWriter {
     return keyBytes + recordBytes + ENTRY_OVERHEAD_BYTES;
   }
 
-  /** The key must be greater than all keys before it. The record begins at the offset `recordAt` of `from`. */
+  /** Add an entry; keys must be added in ascending order. The record is copied from `from`, starting at `recordAt`. */
   add(key: Uint8Array, keyBytes: number, from: Uint8Array, recordAt: number, recordBytes: number): void {
     const length = recordBytes === REMOVED ? 0 : recordBytes;
     const mostBytes = BlockBuilder.entryBytes(keyBytes, length);

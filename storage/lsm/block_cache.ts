@@ -21,7 +21,7 @@ const SLAB_SLOTS = 256;
 export class BlockCache {
   readonly slotBytes: number;
   readonly #slots: number;
-  /** The memory of each slot. It is allocated for many slots at once, when the first of them is used. */
+  /** The buffer of each cache slot. Buffers are allocated lazily, for many slots at a time. */
   readonly #bytes: Uint8Array[] = [];
   /** The offsets at which the block in each slot begins and ends. The caller sets them after writing the block. */
   readonly from: Uint32Array;
@@ -30,7 +30,7 @@ export class BlockCache {
   readonly #table: Uint32Array;
   readonly #block: Uint32Array;
   readonly #used: Uint8Array;
-  /** The hash table: `#heads` has each bucket's first slot, `#next` the following one. Both store slot + 1, or 0. */
+  /** A chained hash table. `#heads` has each bucket's first slot, and `#next` links the slots (slot + 1; 0 is none). */
   readonly #heads: Uint32Array;
   readonly #next: Uint32Array;
   readonly #mask: number;

@@ -44,7 +44,7 @@ export function buildFilter(hashes: readonly number[]): Uint8Array {
   return filter;
 }
 
-/** Whether a table with this filter may have the key with this hash. False is always right, true is sometimes wrong. */
+/** Whether the Bloom filter may contain the key with this hash. There are false positives, but no false negatives. */
 export function mayHold(filter: Uint8Array, hash: number): boolean {
   const bits = filter.length * 8 >>> 0;
   const step = stepOf(hash);

@@ -43,7 +43,7 @@ export async function compact(tree: Tree, job: Job, turn: Turn): Promise<Changes
   );
   const keeps = ({ key, keyBytes, recordBytes, age }: Cursor) => {
     if (age <= version.lineOf(partitionOf(key))) return false;
-    // In level 0 all removals stay: older tables of the level may have records of the removed keys.
+    // Keep all delete markers when merging into level 0: older level-0 tables may still contain the deleted keys.
     return into === 0 || recordBytes !== REMOVED || version.mayHoldBelow(into, key, keyBytes);
   };
   const age = Math.max(...inputs.map((table) => table.age));
@@ -56,7 +56,7 @@ export async function compact(tree: Tree, job: Job, turn: Turn): Promise<Changes
 export async function flush(tree: Tree, turn: Turn): Promise<void> {
   const [active, ...waiting] = tree.view.memtables;
   if (waiting.length === 0) return;
-  /** Maps each dropped partition to the `age` of the newest memtable whose entries of that partition are discarded. */
+  /** For each dropped partition, the highest memtable number (`age`) whose entries for that partition are discarded. */
   const drops = new Map<number, number>();
   for (const memtable of waiting) {
     for (const partition of memtable.drops) {
@@ -96,7 +96,7 @@ export interface Run {
 
 /** A new table is synced each time it has grown by this many bytes. One long sync would delay syncs of the log. */
 const SYNC_BYTES = 2 * 1024 * 1024;
-/** A merge pauses after a certain number of bytes. Each entry counts as its size plus this fixed overhead. */
+/** A merge counts the bytes it processes to decide when to pause. Each entry adds this fixed overhead to the count. */
 const ENTRY_WORK_BYTES = 64;
 
 /** Write the entries of a merge to new tables, and make them durable. After an error, the new tables are removed. */
@@ -162,7 +162,7 @@ function begin({ manifest, options }: Tree, level: number, numbers: number[]): T
   return new TableWriter(file, { number, seed, blockBytes, compress: level >= compressFrom });
 }
 
-/** Wait for a sync. Failure poisons the store, unless the sync never began because no file descriptor was left. */
+/** Wait for a sync. A failure makes the store refuse all writes, unless it only ran out of file descriptors. */
 async function syncing(sync: Promise<void>): Promise<void> {
   try {
     await sync;

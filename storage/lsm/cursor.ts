@@ -16,7 +16,7 @@ export const REMOVED = -1;
 /** The fields describe the current entry. They are valid until the cursor moves. */
 export interface Cursor {
   readonly valid: boolean;
-  /** An array that begins with the table key: the partition and the key (`table_key.ts`). */
+  /** A buffer whose first bytes are the current table key: the partition number, followed by the key. */
   readonly key: Uint8Array;
   readonly keyBytes: number;
   /** The record is in `bytes`, and begins at the offset `recordAt`. */
@@ -39,7 +39,7 @@ interface Source {
 export class Merge {
   readonly #sources: Source[];
 
-  /** @param cursors the youngest source first; only the merge may move them */
+  /** @param cursors the sources, newest first; the caller must not advance them afterwards */
   constructor(cursors: readonly Cursor[]) {
     this.#sources = cursors.map((cursor, rank) => ({ cursor, rank })).filter(({ cursor }) => cursor.valid)
       .sort(compareSources);

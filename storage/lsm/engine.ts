@@ -54,7 +54,7 @@ export class LsmEngine implements Engine {
   #closing: Promise<void> | null = null;
   /** Numbers of damaged tables that were already reported. */
   readonly #reported: Set<number>;
-  /** The last call of `#later`: its argument and its result. Writes in one turn of the event loop share both. */
+  /** Caches the last result of `#later`, so that writes which share one sync also share one delayed promise. */
   #delayed: { readonly durable: Promise<void>; readonly later: Promise<void> } | null = null;
 
   constructor(tree: Tree, damage: readonly Damage[]) {
@@ -194,7 +194,7 @@ export class LsmEngine implements Engine {
     this.#background.wake();
   }
 
-  /** Resolves when `durable` has resolved and `delayMs` have passed. Even a delay of 0 ms lets background work run. */
+  /** Resolves when `durable` has resolved and `delayMs` has passed. It always waits for a timer, so other work runs. */
   #later(durable: Promise<void>, delayMs: number): Promise<void> {
     if (this.#delayed?.durable === durable) return this.#delayed.later;
     const later = Promise.all([durable, pause(this.#tree.options.clock, delayMs)]).then(() => {});

@@ -180,7 +180,7 @@ Deno.test("lsm: compaction waits until its disk budget allows it, and the engine
   await world.settle(engine.close());
 });
 
-Deno.test("lsm: tables that a verification or a copy still reads are removed when it has ended", async () => {
+Deno.test("lsm: an obsolete table is deleted only after a running verification or backup has finished", async () => {
   const world = simulatedWorld(1);
   const { tree, damage } = await world.settle(openTree({ ...world.place(), ...TINY }));
   const engine = new LsmEngine(tree, damage);
@@ -507,7 +507,7 @@ Deno.test("FAULTS 40: a damaged table can be rewritten while the store is open, 
   await world.settle(engine.close());
 });
 
-Deno.test("FAULTS 40: a scan that skips damaged records shows no older records instead", async () => {
+Deno.test("FAULTS 40: a scan that skips a damaged record does not return an older version of its key", async () => {
   const world = simulatedWorld(1);
   await made(world);
   const before = new Set(names(world, ".sst"));
@@ -565,7 +565,7 @@ Deno.test("FAULTS 40: a scan that skips damaged records shows every key that get
   await world.settle(engine.close());
 });
 
-Deno.test("lsm: the records of a dropped partition do not return when new tables are merged into one", async () => {
+Deno.test("lsm: the records of a dropped partition do not reappear when level-0 tables are merged", async () => {
   const world = simulatedWorld(1);
   const options = { level0Tables: 2, memtableBytes: 512, levelBytes: 1 << 20, tableBytes: 1 << 20 };
   let engine = await open(world, options);
@@ -680,7 +680,7 @@ Deno.test("FAULTS 42: when several tables are missing, one start finds them all"
   await world.settle(engine.close());
 });
 
-Deno.test("FAULTS 40: damage in the log changes the store id, and later damage in a table changes it again", async () => {
+Deno.test("FAULTS 40: a store gets a new id each time it loses data, first from its write-ahead log and then from a table", async () => {
   const world = simulatedWorld(1);
   const ids = [await made(world)];
   const engine = await open(world, { memtableBytes: 1 << 20 });
@@ -702,7 +702,7 @@ Deno.test("FAULTS 40: damage in the log changes the store id, and later damage i
   assertEquals(new Set(ids).size, 3);
 });
 
-Deno.test("lsm: an unfinished write at the end of the log does not count as damage, even if the log could not be cleaned", async () => {
+Deno.test("lsm: a torn write at the end of the log does not count as damage, even if old log segments could not be deleted", async () => {
   const world = simulatedWorld(1);
   let engine = await open(world);
   await put(world, engine, 0, 3);

@@ -24,7 +24,7 @@ export const COMPRESSION = { none: 0, zstd: 1 } as const;
 
 const MAGIC = encodeUtf8("denamost");
 
-/** Set the checksum of the complete frame in `bytes`, which is at `offset` in the file. `seed` is that of the table. */
+/** Write the checksum of the frame in `bytes`. It depends on the table's `seed` and the frame's file `offset`. */
 export function sealFrame(bytes: Uint8Array, seed: number, offset: number): void {
   putU32(bytes, 0, crc32(bytes.subarray(4), seedAt(seed, offset)));
 }

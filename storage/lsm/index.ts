@@ -55,9 +55,9 @@ export function boundBetween(
 export class BlockIndex {
   readonly count: number;
   readonly #bytes: Uint8Array;
-  /** Maps each block to the offset of its bound in `#bytes`. The rest of the index entry is stored before the bound. */
+  /** For each block, the offset in `#bytes` of its lower bound (separator key). Its other fields precede that key. */
   readonly #boundAt: Uint32Array;
-  /** Maps each block to the first six bytes of its bound, as a number. Most comparisons need only this number. */
+  /** For each block, the first six bytes of its lower bound (separator key) as a number, for fast comparisons. */
   readonly #heads: Float64Array;
 
   /** @param bytes from {@link IndexBuilder.finish}; do not change them afterwards */

@@ -22,7 +22,7 @@ import type { AllOptions } from "./options.ts";
 import { type Changes, type Edit, Version } from "./version.ts";
 
 const EDIT_RECORD = 1;
-/** Type of the 4 KiB padding record between the two copies of an edit. One bad sector then cannot damage both. */
+/** Each edit is written twice. A 4 KiB record of this type separates the copies, so one bad sector cannot hit both. */
 const SPACER_RECORD = 2;
 const SPACER = new Uint8Array(4096).fill(0xff);
 
@@ -49,8 +49,8 @@ class Replay {
 }
 
 /**
- * Open a manifest, or create it with the edit `first`. Before anything is changed, `inspect` gets the current version
- * (null for a new store), and may throw to refuse the store. @throws {EngineError} `corrupt` also if edits are missing
+ * Open the manifest, or create it with the edit `first`. Calls `inspect` with the current version (null for a new
+ * store) before changing anything; `inspect` may throw to abort. @throws {EngineError} `corrupt` if edits are missing
  */
 export async function openManifest(
   options: AllOptions,
@@ -101,7 +101,7 @@ export class Manifest {
   #nextFile: number;
   /** Size of the journal just after it was last rewritten. */
   #wholeBytes = 0;
-  /** Called when the disk is too full for an edit. The commit then waits. If this is null, the commit fails instead. */
+  /** If set, a commit that finds the disk full calls this and waits for space. If null, the commit fails. */
   onFull: ((error: EngineError) => void) | null = null;
 
   constructor(options: AllOptions, readonly journal: Journal, public version: Version) {

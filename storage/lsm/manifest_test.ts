@@ -86,7 +86,7 @@ async function addTables(world: SimulatedWorld, manifest: Manifest, count: numbe
   }
 }
 
-Deno.test("manifest: opening returns the last version, however often the edits were rewritten", async () => {
+Deno.test("manifest: reopening restores the latest state, however often the manifest was compacted", async () => {
   for (const manifestBytes of [1, 20_000, 1 << 20]) {
     const world = simulatedWorld(1);
     for (let start = 0; start < 4; start++) {
@@ -190,7 +190,7 @@ Deno.test("FAULTS 47: a manifest of a newer format is refused, and no file is ch
   assertEquals(world.disk.snapshot(), before);
 });
 
-Deno.test("manifest: one edit that contains the whole state has the same result as all edits before it", () => {
+Deno.test("manifest: a snapshot of the state gives the same result as replaying all edits", () => {
   const step = fc.record({ level: fc.nat(2), drop: fc.option(fc.nat(6)), remove: fc.option(fc.nat(20)) });
   fc.assert(fc.property(fc.array(step, { maxLength: 40, size: "max" }), (steps) => {
     let version = new Version(firstEdit({ serial: 1, bytes: new Uint8Array(16) }), null);

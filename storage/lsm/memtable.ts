@@ -15,7 +15,7 @@ import { hashKey } from "../keys/key_table.ts";
 import { type Cursor, REMOVED } from "./cursor.ts";
 import { PARTITION_BYTES, TABLE_KEY_BYTES } from "./table_key.ts";
 
-/** The entry of a removed key has this number in `arena.segment`. The entries of other keys have 0 there. */
+/** Marks an entry as a removed key. The memtable stores this flag in the entry's otherwise unused `segment` field. */
 const IS_REMOVED = 1;
 const NOTHING = new Uint8Array(0);
 /** Memory that an entry takes in addition to its key and record. */
@@ -28,13 +28,13 @@ export class Memtable {
   /** Memory that all changes have taken, including records that were overwritten later. */
   writtenBytes = 0;
   keys = 0;
-  /** Size of all keys that have a record, and of their records. */
+  /** Total size of the keys and their records, not counting removed keys. */
   liveBytes = 0;
   readonly #index = new KeyIndex();
   /** Maps each partition to the number of its keys that are marked as removed. */
   readonly #removed = new Map<number, number>();
 
-  /** @param age greater for newer memtables (`version.ts`) @param walFrom the first log segment with its changes */
+  /** @param age the memtable's sequence number @param walFrom the first log segment that has its changes */
   constructor(readonly age: number, readonly walFrom: number) {}
 
   get isEmpty(): boolean {
@@ -85,7 +85,7 @@ export class Memtable {
     return this.#removed.get(partition) ?? 0;
   }
 
-  /** Reads the entries of the sorted `partitions` after the key `after`. Do not change the memtable meanwhile. */
+  /** Returns a cursor over `partitions` (ascending), starting after the key `after`. Do not write while it is used. */
   cursor(partitions: readonly number[] = this.partitions(), after?: Uint8Array): Cursor {
     return new MemtableCursor(this.age, this.#index, partitions, after);
   }

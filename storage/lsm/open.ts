@@ -99,8 +99,8 @@ function inspect(disk: Disk, directory: string, version: Version | null): Map<nu
     const detail = faultOf(disk, path, table);
     if (detail !== null) lost.set(table.number, { kind: "corrupt", path, offset: 0, detail });
   }
-  // A missing table file may mean that the manifest has lost its last edits, one of which removed that table. Table
-  // files numbered `nextFile` or higher suggest this too, because the manifest does not know them.
+  // Refuse to open if a listed table is missing and a table newer than the manifest exists (`nextFile` or higher).
+  // Together, these suggest that the manifest has lost its last edits.
   const hasMissing = [...lost.values()].some(({ path }) => !disk.exists(path));
   if (hasMissing && listTables(disk, directory).some((number) => number >= nextFile)) {
     throw missing(directory, "tables, or a part of its manifest");
@@ -156,8 +156,8 @@ async function repair(
 }
 
 /**
- * Append empty records until the log has reached segment `number`; after a crash it may end earlier. Segments before
- * `number` are never replayed, so a write that went there would be lost. The empty records also keep the log from
+ * After a crash, the log may end before segment `number`, where replay begins. New writes to an earlier segment would
+ * never be replayed. So append empty records until the log reaches segment `number`. This also keeps the log from
  * becoming empty, which the next start would report as data loss.
  */
 async function reachSegment(wal: Journal, lastSegment: number, number: number): Promise<void> {

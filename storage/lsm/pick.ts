@@ -72,8 +72,8 @@ export function debtBytes(version: Version, settings: LsmSettings): number {
 }
 
 /**
- * Choose the next step of compacting the whole store. Null if nothing is left to do: all tables with an `age` up to
- * `before` are in the deepest level, without removals and entries of dropped partitions.
+ * Choose the next job of a full compaction, or return null if it is finished. It is finished when all old tables (`age`
+ * at most `before`) are merged into the deepest level, and that level has no delete markers or dropped partitions left.
  */
 export function pickFully(version: Version, settings: LsmSettings, before: number): Job | null {
   const deepest = Math.max(1, version.levels.findLastIndex((tables) => tables.length > 0));
@@ -95,7 +95,7 @@ function hasDead(version: Version, { contents, age }: TableMeta): boolean {
   return contents.some(({ partition, removed }) => removed > 0 || age <= version.lineOf(partition));
 }
 
-/** Returns a job for the tables of level 0 that are older than all damaged ones of the level. Null if there is none. */
+/** Choose a level-0 compaction. It takes only tables that are older than every damaged level-0 table; null if none. */
 function jobOfLevel0(version: Version): Job | null {
   const level = version.levels[0]!;
   const tables = level.slice(level.findLastIndex(({ number }) => version.damaged.has(number)) + 1);
@@ -110,8 +110,8 @@ function jobOfLevel0(version: Version): Job | null {
 }
 
 /**
- * Merges the youngest tables of level 0 into one table, when damaged tables prevent a merge into level 1. The oldest of
- * the merged tables must not be larger than the others together, so that no entry is rewritten too often.
+ * Choose a job that merges the newest level-0 tables into one, for when damaged tables block a merge into level 1. To
+ * limit write amplification, the oldest input table must not be larger than the other inputs combined.
  */
 function gathered(version: Version, { level0Tables }: LsmSettings): Job | null {
   const level = version.levels[0]!;

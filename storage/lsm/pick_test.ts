@@ -93,7 +93,7 @@ const flushes = fc.array(
   { maxLength: 40, size: "max" },
 );
 
-Deno.test("compaction: no compaction moves a newer entry of a key to a deeper level than an older one, and compactions come to an end", () => {
+Deno.test("compaction: a newer version of a key never ends up in a deeper level than an older version, and compaction terminates", () => {
   fc.assert(fc.property(flushes, (flushes) => {
     const store = new Store();
     const lastKeys: Uint8Array[] = Array.from({ length: LEVELS }, () => new Uint8Array(0));

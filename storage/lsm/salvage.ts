@@ -56,7 +56,7 @@ export async function salvage(
   return { removed, added, damage };
 }
 
-/** The partitions that have lost entries: the new tables have fewer entries of them than the removed tables. */
+/** Returns the partitions that lost data in a repair: the rebuilt tables have fewer of their entries than before. */
 export function lostPartitions(version: Version, { removed, added }: Salvaged): number[] {
   const entries = new Map<number, number>();
   const count = ({ contents }: TableMeta, sign: number) => {

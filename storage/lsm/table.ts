@@ -39,7 +39,10 @@ export function tablePath(directory: string, number: number): string {
   return `${directory}/${String(number).padStart(10, "0")}.sst`;
 }
 
-/** Read a table's footer; null if both copies are damaged. The caller must check that the footer has this `seed`. */
+/**
+ * Read a table's footer, retrying until it has the expected `seed`. The result may still have another seed, so the
+ * caller must check it. Returns null if both copies of the footer are damaged.
+ */
 export function readFooter(
   read: (into: Uint8Array, offset: number) => number,
   sizeBytes: number,
@@ -194,7 +197,7 @@ export class Table {
     return index.finish();
   }
 
-  /** The content of the filter or the index; null if it is damaged. The table can be read without them. */
+  /** Read the table's Bloom filter or index. Returns null if it is damaged, because reads can do without it. */
   #accessory(offset: number, end: number): Uint8Array | null {
     try {
       return this.contentAt(offset, Math.max(0, end - offset));

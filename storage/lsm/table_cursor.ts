@@ -14,7 +14,7 @@ import { firstReaching, type TableMeta } from "./version.ts";
 
 /** A cursor reads several consecutive blocks at once, up to this many bytes. */
 export const READ_AHEAD_BYTES = 64 * 1024;
-/** Each read of a cursor is this many times as long as the read before it. So a short scan reads only a few bytes. */
+/** A cursor's read-ahead grows by this factor with each disk read. It starts small to keep short scans cheap. */
 const AHEAD_GROWTH = 4;
 const NO_KEY: Uint8Array = new Uint8Array(0);
 
@@ -60,7 +60,7 @@ export class TableCursor extends BlockWalker implements Cursor {
     return this.valid;
   }
 
-  /** Yields the blocks from the key `from` on. The caller may change the array `from` after the first block. */
+  /** Yields the data blocks, starting at the key `from`. The buffer `from` is needed only until the first yield. */
   *#read(
     tables: readonly TableMeta[],
     { open, aheadBytes, onHole }: Reading,

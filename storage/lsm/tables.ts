@@ -19,7 +19,7 @@ export class Tables {
   readonly cache: BlockCache;
   readonly files: OpenFiles;
   readonly #options: TablesOptions;
-  /** Maps numbers to open tables. `wanted` says whether the table was used since `#forgetOne` last checked it. */
+  /** The open tables by number. `wanted` is the "recently used" bit for eviction by the clock algorithm. */
   readonly #open = new Map<number, { readonly table: Table; wanted: boolean }>();
 
   constructor(options: TablesOptions) {

@@ -33,7 +33,7 @@ export class Tree {
   /** Numbers of tables that are still on disk, but are not in the current version. */
   readonly #obsolete = new Set<number>();
 
-  /** @param memtable has the changes that were replayed from the log */
+  /** @param memtable the initial memtable, which contains the changes that were replayed from the log */
   constructor(
     readonly options: AllOptions,
     readonly wal: Journal,

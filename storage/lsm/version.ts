@@ -19,7 +19,7 @@
 import { compareBytes } from "../../actors/runtime/bytes.ts";
 import { compareKeys } from "./table_key.ts";
 
-/** Describes the entries that a table has of one partition. */
+/** Statistics about one partition's entries in one table. */
 export interface Contents {
   readonly partition: number;
   /** Number of entries, including those that say that a key was removed. */
@@ -41,7 +41,7 @@ export interface TableMeta {
   readonly contents: readonly Contents[];
 }
 
-/** The id of a store. If the manifest and the log have different ids, the one with the higher serial number counts. */
+/** The id of a store. Both the manifest and the log record an id; if they differ, the higher `serial` wins. */
 export interface StoreId {
   readonly serial: number;
   readonly bytes: Uint8Array;
@@ -50,17 +50,17 @@ export interface StoreId {
 /** An edit of the manifest turns a version of the store into the next one. A crash never leaves half of an edit. */
 export interface Edit {
   readonly number: number;
-  /** Whether the edit describes a whole version. Then all earlier edits are ignored. */
+  /** Whether the edit is a full snapshot of the version. A snapshot replaces all earlier edits. */
   readonly isWhole: boolean;
   /** The first segment of the log with records that may not be in tables yet; 0 if there is no log yet. */
   readonly walFrom: number;
-  /** The `age` of the memtable into which the next start replays the log. It is greater than that of every table. */
+  /** The sequence number of the memtable that the next startup creates. It is higher than every table's `age`. */
   readonly age: number;
   readonly nextFile: number;
   readonly storeId: StoreId;
   readonly added: readonly { readonly level: number; readonly table: TableMeta }[];
   readonly removed: readonly number[];
-  /** The dropped partitions. Their entries are ignored in every table whose `age` is at most the number `line`. */
+  /** The dropped partitions, each with a cutoff (`line`). A partition is ignored in tables with `age <= line`. */
   readonly drops: readonly (readonly [partition: number, line: number])[];
   /** Numbers of tables in which damage was found. They are replaced by new tables, at the latest at the next start. */
   readonly damaged: readonly number[];
@@ -79,7 +79,7 @@ export type Changes = Partial<Omit<Edit, "number" | "isWhole">>;
 /** Number of levels, including level 0. The last level has no size limit. */
 export const LEVELS = 7;
 
-/** The `line` of a partition that was not dropped: less than the `age` of every table, so that no entry is hidden. */
+/** The drop cutoff for a partition that was never dropped. Every table's `age` is higher, so no entry is hidden. */
 const NO_LINE = -1;
 
 /** The tables of a store at one moment. A version never changes: each edit of the manifest creates a new one. */
@@ -92,7 +92,7 @@ export class Version {
   readonly damaged: ReadonlySet<number>;
   readonly #numbers: ReadonlySet<number>;
 
-  /** @param before the version before this edit; null if the edit describes a whole version */
+  /** @param before the version to which `edit` is applied; null if `edit` is a full snapshot */
   constructor(readonly edit: Edit, before: Version | null) {
     const { added, removed, damaged } = edit;
     const gone = new Set(removed);
@@ -124,7 +124,7 @@ export class Version {
     return this.#numbers.has(number);
   }
 
-  /** Returns the highest table `age` whose entries of this partition are hidden, because the partition was dropped. */
+  /** Returns a partition's drop cutoff: its entries are ignored in tables with this `age` or lower. -1 if none. */
   lineOf(partition: number): number {
     return this.drops.size === 0 ? NO_LINE : this.drops.get(partition) ?? NO_LINE;
   }
@@ -186,7 +186,7 @@ export function contentsOf({ contents }: TableMeta, partition: number): Contents
   return found?.partition === partition ? found : undefined;
 }
 
-/** Groups tables of one level, so that no tables of a group overlap. So one cursor can read a group in order. */
+/** Split a level into sorted runs: groups of non-overlapping tables, each of which one cursor can read in order. */
 export function sourcesOf(level: number, tables: readonly TableMeta[]): (readonly TableMeta[])[] {
   return level === 0 ? tables.map((table) => [table]) : [tables];
 }

@@ -39,7 +39,7 @@ export type Memtables = readonly [Memtable, ...Memtable[]];
 
 export class View {
   readonly #tables: Tables;
-  /** Maps each partition that `#holds` has searched to the key that was found; null if the partition had no key. */
+  /** Caches one existing key of each partition that `#holds` has searched; null if the partition was empty. */
   readonly #found = new Map<number, Uint8Array | null>();
 
   constructor(readonly memtables: Memtables, readonly version: Version, tables: Tables) {
@@ -92,7 +92,7 @@ export class View {
     return { entries, done: true };
   }
 
-  /** Whether `get` can read a key despite damage: the Bloom filter may show that the damaged table lacks the key. */
+  /** Whether `get` finds a key that lies in a damaged range. It can if the damaged table's Bloom filter excludes it. */
   #isShown(partition: number, { key, keyBytes }: Cursor): boolean {
     try {
       return this.get(partition, key.slice(PARTITION_BYTES, keyBytes)) !== null;
@@ -166,7 +166,7 @@ export class View {
     return { keys, liveBytes };
   }
 
-  /** Describes the entries of each partition in each table. Leaves out dropped partitions, and those in `hidden`. */
+  /** Yields the per-partition statistics of every table. Skips dropped partitions, and the partitions in `hidden`. */
   *#inTables(hidden: ReadonlySet<number>): Generator<Contents, void, void> {
     for (const table of this.version.tables()) {
       for (const contents of table.contents) {
@@ -219,15 +219,15 @@ export class View {
 }
 
 /**
- * Whether a key is in the unreadable key range of a damaged table, which may then have the key's newest record. Table
- * ages are not compared: a merged table has the `age` of its newest input, so its records may be older than that.
+ * Whether a key lies in the unreadable range of a damaged table. If so, its newest record may be the unreadable one.
+ * The tables' `age` cannot rule this out, because a merged table mixes old and new records.
  */
 function isHidden({ key, keyBytes }: Cursor, { from, to }: Hole): boolean {
   return compareKeys(from, from.length, key, keyBytes) <= 0 &&
     compareKeys(key, keyBytes, to, to.length) < 0;
 }
 
-/** Whether a table may have the key in `wanted`. */
+/** Whether the key in the shared buffer `wanted` lies within the table's key range. */
 function isWithin({ first, last }: TableMeta, keyBytes: number): boolean {
   return compareKeys(first, first.length, wanted, keyBytes) <= 0 &&
     compareKeys(last, last.length, wanted, keyBytes) >= 0;

@@ -18,7 +18,7 @@ function entriesWith(value: number): Entries {
 }
 
 for (const age of [5, 6]) {
-  Deno.test(`FAULTS 40: a scan that skips a damaged block shows no older records from a deeper table (table ages 5 and ${age})`, () => {
+  Deno.test(`FAULTS 40: a scan that skips a damaged block returns no stale records from a deeper table (deeper table's age: ${age})`, () => {
     // All tables that one compaction writes have the same age. Later, one of these tables may be merged into the next
     // level. The result has at least this age, but also old records of keys that are in the other tables of the upper
     // level.

@@ -11,7 +11,7 @@
 
 import type { LsmSettings } from "./options.ts";
 
-/** The delay of an answer when the backlog is at its limit. */
+/** The longest delay of a write's acknowledgement. It applies when the flush or compaction backlog is at its limit. */
 const MAX_DELAY_MS = 100;
 
 /** How far flushes and compactions are behind. Above 0, writes are delayed. At 1 or more, writes are refused. */

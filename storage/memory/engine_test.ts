@@ -29,7 +29,7 @@ Deno.test("memory: without persistence it uses no disk, and is empty after a res
   assertEquals((await open(world, { persist: false })).stats().keys, 0);
 });
 
-Deno.test("memory: without persistence it scans like other engines, and returned bytes stay the same", async () => {
+Deno.test("memory engine without persistence: scans are in key order, and returned buffers never change", async () => {
   const volatile = {
     name: "volatile",
     open: (place: MemoryEngineOptions) => openMemoryEngine({ ...place, persist: false }),

@@ -9,7 +9,7 @@ function measured(operation: Operation, cpuUs: number): Measured {
   return { operation, connections: 64, pipeline: 1, cpuUs, ...rest };
 }
 
-Deno.test("bench: the median CPU time of each request is compared with that of a minimal program (`--floor`)", () => {
+Deno.test("bench --floor: the median CPU time per request is compared with that of a minimal baseline program", () => {
   const rounds = [150, 900, 160].map((cpuUs) => [measured("put", cpuUs), measured("set", 2 * cpuUs)]);
   const floors = [100, 90, 110].map((cpuUs) =>
     (["put", "get"] as const).map((operation) => ({

@@ -15,6 +15,7 @@ import { duringJoin, steady } from "./endurance.ts";
 import { type Layer, timeLayers } from "./layers.ts";
 import { compare, type Compared, type FloorScenario, runFloor } from "./floor.ts";
 import type { LoadPlan, Measured, Scenario, Target } from "./load.ts";
+import { straightToOwners } from "./owners.ts";
 import { hottest } from "./profile.ts";
 import { besideEtcd, besideRedis } from "./rivals.ts";
 import { benchStorage } from "./storage/main.ts";
@@ -41,7 +42,7 @@ const FLAGS = {
 };
 
 const OTHER_FLAGS = {
-  rounds: defaulted(kind.integer(1, 100), 3, "redis, etcd: how often each store is measured"),
+  rounds: defaulted(kind.integer(1, 100), 3, "redis, etcd, owners: how often each side is measured"),
   seconds: optional(
     kind.integer(1, 1e6),
     "steady: how long it runs (600); join: how long each part runs (30)",
@@ -53,6 +54,7 @@ const OTHER_FLAGS = {
 const OTHERS: Readonly<Record<string, (flags: Values<typeof OTHER_FLAGS>) => Promise<void>>> = {
   redis: ({ rounds }) => besideRedis(rounds),
   etcd: ({ rounds }) => besideEtcd(rounds),
+  owners: ({ rounds }) => straightToOwners(rounds),
   steady: ({ seconds = 600, rate }) => steady(seconds, rate),
   join: ({ seconds = 30 }) => duringJoin(seconds),
 };

@@ -67,7 +67,7 @@ Deno.test("the command line lists the experiments, and explains what is wrong wi
   assertMatch((await run("quorum --help")).text, /--w NUMBER/);
 });
 
-Deno.test("an experiment gives the same result each time, and another one with another seed", async () => {
+Deno.test("an experiment gives the same result for the same seed, and a different one for another seed", async () => {
   const { flags, play } = find("partition");
   const parsed = parseFlags([], flags);
   assert(parsed.ok);
@@ -75,7 +75,7 @@ Deno.test("an experiment gives the same result each time, and another one with a
   assertNotEquals(await play(parsed.values, 1), await play(parsed.values, 2));
 });
 
-Deno.test("an experiment fits into a narrow and a wide terminal", async () => {
+Deno.test("the output of an experiment fits into terminals of 60, 80 and 120 columns", async () => {
   const quorum = find("quorum");
   const played = await play("quorum");
   for (const columns of [60, 80, 120]) {
@@ -105,7 +105,7 @@ Deno.test("LEARN.md names at most twelve files that take part in a put, and they
   for (const path of files) assert(Deno.statSync(new URL(path, root)).isFile);
 });
 
-Deno.test("LEARN.md leads through all experiments", () => {
+Deno.test("the guide to the experiments in LEARN.md is up to date", () => {
   const text = Deno.readTextFileSync(new URL("../../LEARN.md", import.meta.url));
   assertEquals(text, withGuide(text), "run: deno run -A tests/learn/guide.ts");
 });

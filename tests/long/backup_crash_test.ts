@@ -412,7 +412,7 @@ Deno.test("FORMAT.md: the worked example of a backup's file list can be read", (
   ]);
 });
 
-Deno.test("a restored node may not vote if another member remembers that the node started again after the backup", async () => {
+Deno.test("a restored node may not vote on ring changes if a member knows that the original node restarted after the backup", async () => {
   const machine = new Machine("memory");
   await machine.settle((async () => {
     await machine.withBackup();

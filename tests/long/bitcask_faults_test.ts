@@ -102,7 +102,7 @@ async function damageBesideAHint(plant: Planted = () => ({})): Promise<void> {
   await world.settle(mended.close());
 }
 
-Deno.test("FAULTS 40: damage that the hint file does not show is found by reads, and repaired by the next start", () =>
+Deno.test("FAULTS 40: a read finds damage in a segment that has a valid hint file, and the next start repairs it", () =>
   damageBesideAHint());
 
 Deno.test("FAULTS 40: damage that a compaction finds is repaired by the next start", async () => {
@@ -117,7 +117,7 @@ Deno.test("FAULTS 40: damage that a compaction finds is repaired by the next sta
   await world.settle(again.close());
 });
 
-Deno.test("FAULTS 40: damage that a read has found is reported at the next start, even after a rewrite", async () => {
+Deno.test("FAULTS 40: damage found by a read is reported at the next start, even if the key is rewritten", async () => {
   const world = await smallStore();
   const hit = await lastOf(world, 2);
   world.disk.flipBit(path(hit.segment), hit.offset + CHANGE_HEADER_BYTES + 10);

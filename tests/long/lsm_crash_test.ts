@@ -108,7 +108,7 @@ Deno.test("FAULTS 44, planted bug is caught: the log is shortened before its rec
     () => isNoticed(asIs),
   ));
 
-Deno.test("FAULTS 44: the workload of these tests has flushes, compactions, moves and manifest rewrites", async () => {
+Deno.test("FAULTS 44: the crash tests cover flushes, compactions, table moves and manifest rewrites", async () => {
   const seen = { flushes: 0, compactions: 0, moves: 0, rewritings: 0 };
   const whole = Manifest.prototype.commit;
   await planted(

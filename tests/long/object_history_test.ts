@@ -188,11 +188,11 @@ function retriesLeaveNothing(core: Core) {
   });
 }
 
-Deno.test("object: if a retry brings back a replaced write, it disappears when all replicas have exchanged their objects", () => {
+Deno.test("object: an overwritten value that a retry has brought back disappears again once all replicas have synchronised", () => {
   fc.assert(retriesLeaveNothing(CORE), { numRuns: 2000 });
 });
 
-Deno.test("object: planted bug: when a sibling is replaced, the list of earlier replaced writes is lost; the test detects it", () => {
+Deno.test("object: planted bug: a merge forgets which writes were overwritten earlier; the test detects it", () => {
   /** Keep the list of an object only if one of its siblings survives, as if the list belonged to the sibling. */
   const merged: Core["merge"] = (a, b) => {
     const object = merge(a, b);

@@ -50,7 +50,7 @@ async function get(port: number, key: string): Promise<string[]> {
   });
 }
 
-Deno.test("FAULTS 72: nodes with localhost as their seeds form a cluster, which can move to other ports", async () => {
+Deno.test("FAULTS 72: nodes with `localhost` seeds form a cluster, also after a restart on other ports", async () => {
   using scratch = new Scratch();
   await using stack = new AsyncDisposableStack();
   const ports = freePorts(6);

@@ -27,7 +27,7 @@ async function withScript<T>(text: string, task: (path: string) => Promise<T>): 
   }
 }
 
-Deno.test("compile: the file contains the runtime, the program and its commit, but no packages that only tests use", async () => {
+Deno.test("compile: the executable contains the runtime, the program and the commit hash, but no test-only packages", async () => {
   const { code, said, files } = await compiled({ denort: "/bin/sh" });
   assertEquals(code, 0, said);
   const program = new TextDecoder("latin1").decode(files.get("denamo"));
@@ -52,7 +52,7 @@ Deno.test("compile: the error for a failed download gives advice, and the error 
   assertMatch(wrong.said, /denamo was not made: cannot find module\n$/);
 });
 
-Deno.test("compile:all: makes a file for each platform with its own runtime, and SHA256SUMS", async () => {
+Deno.test("compile:all: builds an executable for each platform with the matching runtime, and SHA256SUMS", async () => {
   // Writes the name of the platform and the runtime to the output file.
   const deno = 'while [ "$1" != --target ]; do shift; done; printf "$2 $DENORT_BIN" > "$4"';
   const runtimes = Deno.makeTempDirSync();

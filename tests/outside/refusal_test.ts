@@ -148,7 +148,7 @@ Deno.test("if the port is in use, the start fails with an error that names the p
   );
 });
 
-Deno.test("FAULTS 52: a node on a copied data directory does not start, or one of the two nodes ends", async () => {
+Deno.test("FAULTS 52: if a running node's data directory is copied and started, only one node survives", async () => {
   await using trio = await Trio.start();
   using scratch = new Scratch();
   await using workload = Workload.at(trio.addresses(), 3);
@@ -271,7 +271,7 @@ async function exchange(
   return Uint8Array.from(answer);
 }
 
-Deno.test("FAULTS 16, 54: a node accepts a newer minor protocol version, but no other major version, TLS or HTTP", async () => {
+Deno.test("FAULTS 16, 54: a node accepts a newer minor protocol version, and refuses another major version and TLS or HTTP traffic", async () => {
   using scratch = new Scratch();
   await using node = new Server(["--port", "0", "--storage-path", `${scratch.path}/data`]);
   const port = await node.serving();

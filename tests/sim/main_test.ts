@@ -122,7 +122,7 @@ Deno.test("a successful run prints its seeds and the number of histories", async
   assertMatch(out, /^4 histories in .* 4 green, 0 failed$/m);
 });
 
-Deno.test("--time starts at a random seed, and the output names the seeds", async () => {
+Deno.test("with --time, the simulator starts at a random seed and prints the seeds that it used", async () => {
   const line = ["--time", "0.2", "--nodes", "3", "--ops", "12", "--faults", "kill", "--workers", "1"];
   const first = await run(line);
   assertEquals(first.code, 0, first.out);
@@ -133,7 +133,7 @@ Deno.test("--time starts at a random seed, and the output names the seeds", asyn
 });
 
 for (const signal of ["SIGINT", "SIGTERM"] as const) {
-  Deno.test(`after ${signal} to all processes, running histories are finished and counted`, async () => {
+  Deno.test(`after ${signal} to its process group, the simulator finishes and counts the current runs`, async () => {
     const main = new URL("main.ts", import.meta.url).pathname;
     const task = new Deno.Command(Deno.execPath(), {
       args: ["run", "--quiet", "--allow-all", main, "--seeds", "100000", "--workers", "1"],
@@ -180,7 +180,7 @@ Deno.test("a run without faults says so, and prints the flags with which it can 
   assertMatch(err, / --faults "", 1 at once$/m);
 });
 
-Deno.test("a failing plan has exit code 1, prints its violations, and has the same trace in every run", async () => {
+Deno.test("if a fault plan fails, the simulator prints the violations and exits with 1, reproducibly", async () => {
   const files = { "doomed.json": writePlan(doomed()) };
   const { code, out } = await run(["--plan", "doomed.json"], files);
   assertEquals(code, 1);
@@ -241,7 +241,7 @@ Deno.test("a failing plan is shrunk and written to a file, and the smaller plan 
   }
 });
 
-Deno.test("a failing plan is not shrunk if it gives another history when it is repeated", async () => {
+Deno.test("the simulator does not minimize a failing fault plan if a rerun gives a different history", async () => {
   const plan = doomed();
   const verdict = await judge(plan);
   await using pool = new Pool({ workers: 1 });

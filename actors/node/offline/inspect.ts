@@ -77,7 +77,7 @@ export async function verifyDirectory(
   return { whole: damage.length === 0, damage, stores };
 }
 
-/** If there is `damage`, nothing was compacted: compaction would hide from the node that it may have lost writes. */
+/** The result of compaction. If there is `damage`, nothing is compacted, so that the node can still detect it. */
 export interface Compactions {
   readonly stores: readonly { readonly before: EngineStats; readonly after: EngineStats }[];
   readonly damage: readonly Damage[];

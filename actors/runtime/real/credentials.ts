@@ -45,9 +45,9 @@ export interface Credentials {
   readonly name: string;
   /** The certificates of this process, one for each secret. */
   readonly certificates: readonly Certificate[];
-  /** Keys that sign the version information that clients get with a read, so that none can forge it. One per secret. */
+  /** Keys that sign the causal contexts given to clients, so that a client cannot forge one. One key per secret. */
   readonly sealKeys: readonly Uint8Array[];
-  /** Login tokens, one per cluster secret. This process sends the first when it connects, and accepts any of them. */
+  /** Tokens that prove knowledge of a cluster secret, one per secret. A process sends the first, and accepts any. */
   readonly passes: readonly Uint8Array[];
 }
 
@@ -56,23 +56,23 @@ const EVERY_NODE = "denamo";
 
 export const PASS_BYTES = 32;
 /**
- * A client that logs in as a user sends these zero bytes in place of the token that proves it knows the cluster's
- * secret. The user's name and password follow, each preceded by its length in two bytes.
+ * An all-zero token that means "user login follows". A client sends it instead of the token derived from the cluster's
+ * secret. The user's name and password come next, each preceded by its length in two bytes.
  */
 export const NO_PASS: Uint8Array = new Uint8Array(PASS_BYTES);
 
 const ALGORITHM = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" } as const;
 /** The order of the curve P-256 (NIST FIPS 186-5). A private key is a number from 1 to the order minus 1. */
 const ORDER = 0xffffffff00000000ffffffffffffffffbce6faada7179e84f3b9cac2fc632551n;
-/** Random bytes for a 32-byte private key. The 8 extra bytes make all keys equally likely (FIPS 186-5, A.2.1). */
+/** Seed length for a 32-byte private key. The 8 extra bytes make the modulo bias negligible (FIPS 186-5, A.2.1). */
 const SEED_BYTES = 40;
 const NAME_BYTES = 8;
 /** Certificates never expire, because a machine's clock may be wrong. Each process creates its own when it starts. */
 const VALID = { notBefore: new Date("1970-01-01"), notAfter: new Date("2200-01-01") };
 
 /**
- * Create the credentials of this process. With them it trusts each process that knows one of the secrets. So the nodes
- * of a cluster can change the secret one after the other. Throws a `RangeError` if a secret is missing or too short.
+ * Create the TLS credentials of this process. The process trusts every peer that knows any of the secrets, so a cluster
+ * can rotate its secret one node at a time. Throws a `RangeError` if a secret is missing or too short.
  */
 export async function credentialsOf({ secrets }: Keys): Promise<Credentials> {
   if (secrets.length === 0) throw new RangeError("the list of the cluster's secrets is empty");
@@ -168,7 +168,7 @@ async function keysOf(secret: string): Promise<CryptoKeyPair> {
   return { privateKey, publicKey };
 }
 
-/** Derive a key for one `purpose` from the secret (HKDF, RFC 5869). It reveals neither the secret nor other keys. */
+/** Derive a key for one `purpose` from the secret (HKDF, RFC 5869). A leaked key does not reveal the secret. */
 function derive(secret: string, purpose: string, sizeBytes: number): Uint8Array {
   return new Uint8Array(hkdfSync("sha256", secret, "", `denamo ${purpose}`, sizeBytes));
 }

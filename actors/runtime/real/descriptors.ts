@@ -16,11 +16,11 @@ import { errorName } from "./system_calls.ts";
 /** How many file descriptors are reserved. This is enough for a compaction, which may read fifty tables at once. */
 const HELD = 160;
 
-/** For each kind of call: the share of the spare file descriptors that it must leave to more important calls. */
+/** For each kind of system call: the fraction of the reserved file descriptors that the call may not use. */
 const LEFT = {
-  /** Sockets may use only 20 % of the spare file descriptors: enough to reach members and to refuse clients. */
+  /** Sockets must leave 80 % of the reserved descriptors. The rest suffices to reach members and to refuse clients. */
   socket: 0.8,
-  /** Reads must leave 20 % of the spare file descriptors to writes. A reader can close another file instead. */
+  /** Opening a file for reading must leave 20 % of the reserved file descriptors, so that writes can still proceed. */
   read: 0.2,
   /** Opening a file to write, lock or sync it may use all spare file descriptors: no call is more important. */
   write: 0,
@@ -90,7 +90,7 @@ export class SpareDescriptors {
     return false;
   }
 
-  /** How many spare file descriptors are used up. The one that `refill` leaves free on purpose does not count. */
+  /** How many file descriptors the reserve lacks. One descriptor is always left free on purpose, and is not counted. */
   get missing(): number {
     this.refill();
     return Math.max(0, this.#wanted - this.#held.length - 1);

@@ -19,7 +19,7 @@ function asDiskError(error: unknown, path: string): DiskError {
   return new DiskError(denied ? "denied" : fileErrorCode(error), path, detail);
 }
 
-/** The error of a sync. After a failed sync nobody knows what is on the disk, so the disk counts as broken. */
+/** Converts a failed fsync into a `DiskError`. The disk counts as broken, because its contents are now unknown. */
 function syncError({ message }: Error, path: string): DiskError {
   return new DiskError("io", path, message);
 }
@@ -123,7 +123,8 @@ export class RealDisk implements Disk {
 
   exists(path: string): boolean {
     try {
-      // `existsSync` is faster. But it does not see a broken symbolic link, and does not report errors.
+      // Try `existsSync` first, because it is faster. If it returns false, check with `lstatSync`, which also sees
+      // broken symbolic links and reports errors.
       if (!fs.existsSync(path)) Deno.lstatSync(path);
       return true;
     } catch (error) {
@@ -180,8 +181,8 @@ export class RealDisk implements Disk {
     const release = () => {
       if (!held) return;
       held = false;
-      // Closing the file does not always release the lock: a child process that is just being started also has the
-      // file open for a moment.
+      // Unlock explicitly. Closing the file is not enough if a newly forked child process still holds a copy of the
+      // file descriptor.
       file.unlockSync();
       file.close();
     };

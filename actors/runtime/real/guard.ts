@@ -4,7 +4,7 @@ import type { ListenOptions, Server, Socket } from "node:net";
 import type { Network } from "../environment.ts";
 import { RealClock } from "./clock.ts";
 
-/** After this long without a new connection, the process connects to its own server to test that it still accepts. */
+/** After this long without a new connection, the process connects to itself to test that its server still works. */
 const QUIET_MS = 5_000;
 const CALL_MS = 1_000;
 
@@ -37,7 +37,7 @@ export function guard(
     if (!hasHeard) {
       network.connect(own, CALL_MS).then(
         (call) => call.close(),
-        // If this process has no free descriptor or port, the test says nothing about the server.
+        // If the test connection failed for lack of a descriptor or port, do not conclude that the server is broken.
         ({ code }) => void (hasHeard ||= code === "exhausted"),
       );
       timer = clock.after(CALL_MS, () => {

@@ -43,7 +43,7 @@ function showable(_key: string, value: unknown): unknown {
   return typeof value === "bigint" ? value.toString() : value;
 }
 
-/** Encode a value as JSON in which all control characters are escaped, because a terminal would obey them. */
+/** Encode a value as JSON with all control characters escaped, so that a log line cannot control the terminal. */
 function jsonOf(value: unknown): string | undefined {
   // `stringify` escapes U+0000 to U+001F, but not the control characters U+007F to U+009F.
   return JSON.stringify(value, showable)
@@ -82,7 +82,7 @@ function jsonLine(record: LogRecord): string {
     node: record.category.slice(1).join("/"),
     message: record.message.join(""),
   };
-  // If a field has the name of one of the fixed fields above, rename it: `message` becomes `messageField`.
+  // Rename a field that collides with a built-in field of the log line: `message` becomes `messageField`.
   const fields = Object.entries(record.properties)
     .map(([name, value]) => [Object.hasOwn(fixed, name) ? `${name}Field` : name, value]);
   try {

@@ -13,7 +13,7 @@ import { spareDescriptors } from "./descriptors.ts";
 import { ReadRounds } from "./read_rounds.ts";
 import { asNetworkError } from "./system_calls.ts";
 
-/** Makes busy client connections take turns to read. One per process, because all its nodes share one event loop. */
+/** Schedules the reads of busy client connections fairly. All nodes in a process share it, like the event loop. */
 const rounds = new ReadRounds(new RealClock());
 
 function endpointOf(address: Deno.NetAddr): Endpoint {

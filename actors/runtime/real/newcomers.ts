@@ -26,7 +26,7 @@ interface Origin {
   /** The connections whose handshake has not begun, oldest first. */
   readonly waiting: Newcomer[];
   readonly begun: Set<Newcomer>;
-  /** For each recent failed handshake: when it stops counting towards this address's limit. In ascending order. */
+  /** A failed handshake counts towards the address's limit for a while. These are the expiry times, ascending. */
   readonly failedUntil: number[];
   timer: Timer | null;
 }
@@ -67,8 +67,8 @@ export class Newcomers {
   }
 
   /**
-   * Close a connection from the address with the most connections: the one that has waited longest for its handshake.
-   * If none waits, close the one whose handshake began first. Returns false if there are no connections.
+   * Evict one connection of the IP address that has the most connections. Choose its oldest connection that still waits
+   * for a handshake, or else its oldest running handshake. Returns false if there are no connections.
    */
   makeRoom(): boolean {
     let most: Origin | null = null;
@@ -86,7 +86,7 @@ export class Newcomers {
     this.#origins.clear();
   }
 
-  /** Begin as many handshakes of one address as the limit allows, newest first: an older client may have given up. */
+  /** Start an address's queued handshakes, up to its limit. The newest go first: older clients may have given up. */
   #beginNext(name: string, origin: Origin): void {
     const { waiting, begun, failedUntil } = origin;
     const now = this.clock.now();
@@ -109,7 +109,7 @@ function sizeOf({ waiting, begun }: Origin): number {
   return waiting.length + begun.size;
 }
 
-/** The key by which connections are counted: an IPv4 address, or the /64 prefix of IPv6, which one machine may own. */
+/** The key for per-address limits: the IPv4 address, or the IPv6 /64 prefix, since one host may own a whole /64. */
 function networkOf(host: string): string {
   if (!host.includes(":")) return host;
   if (host.includes(".")) return host.slice(host.lastIndexOf(":") + 1); // an IPv4 address in IPv6 notation

@@ -62,7 +62,7 @@ Deno.test("TLS handshakes: an address with many failed handshakes has to wait, o
   assertEquals(scene.news(), ["neighbour"]);
 });
 
-Deno.test("TLS handshakes: when a handshake succeeds, the newest waiting connection takes its place at once", () => {
+Deno.test("TLS handshakes: when a handshake succeeds, the newest queued connection starts its own at once", () => {
   const scene = new Scene();
   const begun = Array.from({ length: PLACES }, () => scene.come("first", "10.0.0.1"));
   scene.news();

@@ -50,7 +50,7 @@ export class NodeNetwork implements Network {
       return connection;
     } catch (error) {
       connection.close();
-      // If a name has several addresses, there is an error for each of them.
+      // If the host name resolves to several addresses, Node reports one error per address. Use the first error.
       const [first] = error instanceof AggregateError ? error.errors : [error];
       throw isConnected ? handshakeError(first) : asNetworkError("connect", first);
     } finally {

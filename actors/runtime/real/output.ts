@@ -52,8 +52,8 @@ export class Output {
       try {
         for (let at = 0; at < bytes.length;) at += await this.stream.write(bytes.subarray(at));
       } catch (error) {
-        // Stop writing if the program that read the pipe has ended. After another error, such as a full disk, a
-        // later write may succeed.
+        // Stop writing for good only if the pipe's reader has exited. Other errors, such as a full disk, may be
+        // temporary.
         this.#isClosed = socketErrorCode("send", error) === "reset";
       }
       this.#waitingBytes -= bytes.length;

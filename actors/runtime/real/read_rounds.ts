@@ -12,11 +12,17 @@
 
 import type { Clock, Timer } from "../environment.ts";
 
-/** An event loop turn with this many client reads and writes is full. Deno's limit, 128, includes other sockets. */
+/**
+ * An event loop iteration counts as saturated at this many client reads and writes. Deno completes at most 128 per
+ * iteration, and some of those belong to other sockets.
+ */
 export const FULL_TURN = 96;
-/** Connections that wait for their turn may read again if no socket was read or written for this long. */
+/** If no socket was read or written for this long, all connections that were paused for fairness are resumed. */
 const QUIET_MS = 1;
-/** If the idle timer fires while fewer connections than this wait to read, taking turns is suspended for `REST_MS`. */
+/**
+ * Pausing connections for fairness pays off only if there are many. If the sockets go idle while fewer connections than
+ * this are paused, pausing is switched off for `REST_MS`.
+ */
 export const SHORT_ROUND = 512;
 const REST_MS = 20;
 
@@ -25,7 +31,7 @@ export class ReadRounds {
   connections = 0;
   /** The reads and writes that have completed in this turn of the event loop. */
   #completed = 0;
-  /** Callbacks that resume the connections that have read once, and now wait until the others have had their turn. */
+  /** Callbacks that resume the paused connections. A connection pauses after each read, so that others can read. */
   #waiting: (() => void)[] = [];
   #quiet: Timer | null = null;
   #restsUntil = -Infinity;

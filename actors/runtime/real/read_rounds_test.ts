@@ -29,7 +29,7 @@ Deno.test("fair reads: connections that were held back read again as soon as the
   assertEquals(await turn(FULL_TURN), SHORT_ROUND, "the next round begins at once");
 });
 
-Deno.test("fair reads: connections are briefly not held back if that has only caused idle time", async () => {
+Deno.test("fair reads: throttling pauses briefly if it has left the event loop idle", async () => {
   const { rounds, turn } = crowded();
   assertEquals(await turn(FULL_TURN, 5), FULL_TURN);
   assertEquals(rounds.onRead(), null);

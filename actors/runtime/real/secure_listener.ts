@@ -102,7 +102,7 @@ export class SecureListener implements Listener {
   readonly #server: Server;
   readonly #unguard: () => void;
   #passes!: readonly Uint8Array[];
-  /** Maps the server name that a client asks for to a TLS context. For any other name, the first context is used. */
+  /** Maps a TLS server name (SNI) to its TLS context. A client that asks for an unknown name gets the first context. */
   #contexts: ReadonlyMap<string, SecureContext> = new Map();
   #problem: NetworkError | null = null;
   #isOpen = true;
@@ -182,7 +182,7 @@ export class SecureListener implements Listener {
     }
     let connection: AcceptedConnection | null = null;
     let isOver = false;
-    /** End the handshake. `refusal` says why the connection is refused; null if it is accepted. */
+    /** Finish the handshake. `refusal` is the reason for refusing the connection, or null to accept it. */
     const end = (refusal: string | null) => {
       if (isOver) return;
       isOver = true;
@@ -226,7 +226,7 @@ export class SecureListener implements Listener {
     this.#options.log?.info("refused a connection", { audit: "refusal", remote, code: "stranger", message });
   }
 
-  /** Check what the other side sends to prove who it is. Returns why the connection is refused; null if accepted. */
+  /** Check the peer's token or password. Returns the reason for refusing the connection, or null to accept it. */
   async #refusalOf(connection: AcceptedConnection): Promise<string | null> {
     if (!await connection.receivePass()) return "it hung up";
     const { pass, login } = connection;

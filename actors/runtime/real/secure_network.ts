@@ -19,7 +19,7 @@ import { handshakeError } from "./system_calls.ts";
 export class SecureNetwork implements Network {
   readonly #listeners = new Set<SecureListener>();
   readonly #log: Pick<Log, "info"> | undefined;
-  /** Maps each connection that this process has opened to the token with which the process proved who it is. */
+  /** Maps each outgoing connection to the token that this process sent on it to authenticate itself. */
   readonly #dialled = new Map<Connection, Uint8Array>();
   /** Finds the user with a name and password. Until this function is set, no user can log in. */
   logIn: LogIn = () => null;

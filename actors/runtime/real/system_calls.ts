@@ -81,7 +81,7 @@ export function handshakeError(error: unknown): NetworkError {
   return new NetworkError("failed", `${why} (${message})`);
 }
 
-/** The code for an error of a file call; `io` for unknown errors. Not for failed syncs: their code is always `io`. */
+/** Map a file system error to a disk error code; `io` if it is unknown. A failed sync is always `io` instead. */
 export function fileErrorCode(error: unknown): DiskErrorCode {
   return codeOf(FILE_ERRORS, error) ?? "io";
 }

@@ -7,7 +7,7 @@ import { copiesInWords, movesOf } from "./ring.js";
 import { stepsOf } from "./slow.js";
 import { actionOf } from "./verdict.js";
 
-Deno.test("dashboard: a suggested command has a button if the page can run it", () => {
+Deno.test("dashboard: a command that is suggested to fix a problem gets a button if the dashboard can run it", () => {
   const commands = CASES.flatMap(([, change]) => findProblems({ ...WELL, ...change }))
     .flatMap(({ help }) => help.map(({ command }) => command));
   const verbs = (isButton: boolean) =>
@@ -25,7 +25,7 @@ Deno.test("dashboard: a replica is shown as outdated if it lacks a write that an
   assertEquals(upToDate([replica("missing"), replica("missing")]), [true, true]);
 });
 
-Deno.test("dashboard: it says for which share of the keys copies are missing", () => {
+Deno.test("dashboard: when members are down, it shows the percentage of keys that have unavailable replicas", () => {
   const members = ["a", "b", "c", "d"].map((id) => ({ id, address: id, zone: "z" }));
   const ring = { members, owners: [[0, 1, 2], [1, 2, 3], [2, 3, 0], [3, 0, 1]] };
   const say = (...away: string[]) => copiesInWords(ring, new Set(away));
@@ -62,7 +62,7 @@ Deno.test("dashboard: each step of a traced request is shown below its parent st
   ]);
 });
 
-Deno.test("dashboard: a chart of many samples shows average counts and the longest latencies", () => {
+Deno.test("dashboard: a chart point that combines samples shows their average count and highest latency", () => {
   const samples = Array.from({ length: 3_600 }, (_, index) => (
     {
       atMs: 2_000 * index,

@@ -29,13 +29,13 @@ const member = record({
   weight: real(Number.MIN_VALUE, 1e6),
 });
 
-/** The epoch of the ring for which a membership change was planned. */
+/** An optional field of membership requests: the ring version (epoch) on which the change was planned. */
 const planned = { epoch: optional(integer(1)) };
 
 /** A kind of administrative request. */
 interface AdminRequest<K extends Kind<OperatorProtocol>> {
   readonly body: Shape<Body<OperatorProtocol, K>>;
-  /** Whether the request changes something. If such a request fails, the client does not send it to another node. */
+  /** Whether the request changes state. A client never retries a state-changing request on another node. */
   readonly isChange?: true;
   /** Whether every user may send the request. By default, only administrators may. */
   readonly isForAll?: true;

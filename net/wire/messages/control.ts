@@ -45,7 +45,7 @@ function packed<F extends { readonly [name: string]: Shape<unknown> }>(
 }
 
 const name = text(64);
-/** The shape of a body that is not validated here, but by the receiver of the message. */
+/** A validator that accepts any message body. The receiver of the message validates the body later. */
 const anything: Shape<unknown> = (value) => value;
 const ASK_ERRORS: readonly AskErrorCode[] = [
   "timeout",

@@ -18,7 +18,7 @@ export const PROTOCOL_VERSION: Version = { major: 3, minor: 4 };
  * messages are written without the feature. `PROTOCOL.md`, "Versions", has the same list.
  */
 export const ADDED = {
-  /** Since version 3.1: the message `about` contains the zones of the members. */
+  /** Since version 3.1: the message `about`, which describes the cluster, includes the zone of each member. */
   zones: 1,
   /** Since version 3.2: the message `about` contains the id of the cluster. */
   cluster: 2,
@@ -53,7 +53,7 @@ export const REFUSAL_CODES = [
 /** The refusal of a handshake. */
 export interface Refused {
   readonly code: typeof REFUSAL_CODES[number];
-  /** Only for the code `forgotten-life`: an earlier start of the refused node that its own disk does not record. */
+  /** Set if a node is refused because its disk is an old copy: a past process start that the disk has no record of. */
   readonly forgotten?: ProcessStart;
   readonly message: string;
 }
@@ -62,7 +62,7 @@ export interface Refused {
 export interface Hello {
   /** The newest protocol version that the connecting side speaks. Null if it does not speak denamo's protocol. */
   readonly version: Version | null;
-  /** The facts about the node that connects. Null for a client, or if this release cannot read them. */
+  /** The connecting node's id, cluster and ring epoch. Null for a client, or if this release cannot decode them. */
   readonly facts: Facts | null;
 }
 
@@ -127,7 +127,7 @@ export const HELLO: Message<Hello> = {
   },
 };
 
-/** The answer to a hello: the version that both sides will speak, and the facts about the node that answers. */
+/** The reply that accepts a handshake. It has the agreed protocol version, and describes the accepting node. */
 export const WELCOME: Message<{ readonly version: Version; readonly facts: Facts }> = {
   number: 2,
   name: "welcome",

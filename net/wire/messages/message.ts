@@ -51,14 +51,14 @@ export function traced<T extends object>({ trace }: Frame, request: T): T {
   return trace === undefined ? request : { ...request, trace };
 }
 
-/** Returns the number that is sent instead of a word: its position in `words`. Throws if `words` lacks the word. */
+/** Encode a string enum value as its index in `words`. Throws if `words` does not contain the value. */
 export function ordinal<T extends string>(words: readonly T[], word: T): number {
   const at = words.indexOf(word);
   if (at < 0) throw new RangeError(`"${word}" cannot be sent: the protocol has no number for it`);
   return at;
 }
 
-/** Returns the word for which a number was sent; see {@link ordinal}. Throws a {@link WireError} if there is none. */
+/** Decode a string enum value from its index in `words`. Throws a {@link WireError} if the index is out of range. */
 export function word<T extends string>(words: readonly T[], at: number): T {
   const found = words[at];
   if (found === undefined) throw new WireError("bad-body", `the message contains the unknown code ${at}`);
@@ -74,7 +74,7 @@ export function flags(frame: Frame, known: number): number {
 
 const SHORT_BYTES = 1024;
 
-/** Encode a text for people as UTF-8. If it has more than 1 KiB, it is cut at the end of a character. */
+/** Encode a human-readable text as UTF-8, truncated to at most 1 KiB at a character boundary. */
 export function shortUtf8(text: string): Uint8Array {
   const bytes = encodeUtf8(text);
   if (bytes.length <= SHORT_BYTES) return bytes;

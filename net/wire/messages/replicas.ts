@@ -122,7 +122,7 @@ export const WRITE: Message<ReplicaWrite> = {
     }),
 };
 
-/** The request `keep` to a hint store. */
+/** Asks a node to store a hinted write: a write that the node keeps for a replica that is down. */
 export const KEEP: Message<Keep> = {
   number: 36,
   name: "keep",
@@ -147,10 +147,10 @@ export const KEEP: Message<Keep> = {
     }),
 };
 
-/** The request `read` to a hint store. The answer is a {@link READ_ANSWER}. */
+/** Asks a node for the hinted writes that it keeps for a key. The answer is a {@link READ_ANSWER}. */
 export const READ_HINT: typeof READ = { ...READ, number: 37, name: "read-hint" };
 
-/** The tickets of writes that the replica has made durable. The coordinator receives them as the message `stored`. */
+/** Acknowledges several writes to the coordinator at once. The body lists the request ids of the durable writes. */
 export const STORED: Message<readonly number[]> = {
   number: 38,
   name: "stored",
@@ -160,7 +160,7 @@ export const STORED: Message<readonly number[]> = {
   decode: (frame) => frame.many(frame.left / 8, 8, () => frame.u64()),
 };
 
-/** The answer to a `write` or a `keep`. The coordinator receives it as the message `replicaWrote`. */
+/** A node's answer to a replica write or a hinted write. The coordinator receives it as the message `replicaWrote`. */
 export const WRITE_ANSWER: Message<WriteAnswer> = {
   number: 35,
   name: "write-answer",

@@ -27,12 +27,12 @@ const PUT_FLAGS = 2 * AGED - 1;
 const OPTIONS = PUT_FLAGS & ~(DELETE | CONTEXT | FORWARDED);
 const DEFINITE = 1, COUNTS = 2;
 
-/** Returns the flag for the option `sloppy`; 0 if the request lacks this option, and the node's default applies. */
+/** Encode the sloppy quorum option as a flag. Returns 0 if the option is unset, so that the node uses its default. */
 function sloppyBit(sloppy: boolean | undefined): number {
   return sloppy === undefined ? 0 : sloppy ? SLOPPY : STRICT;
 }
 
-/** Add the option `sloppy` to a request if the flags contain it. Otherwise the node's default applies. */
+/** Decode the sloppy quorum option from the flags `bits`, and add it to the request. An unset option stays absent. */
 function withSloppy<T extends object>(request: T, bits: number): T {
   const said = bits & (STRICT | SLOPPY);
   return said === 0 ? request : { ...request, sloppy: said === SLOPPY };
@@ -115,7 +115,7 @@ function optionsIn(frame: Frame, bits: number): Partial<PutBody> {
   };
 }
 
-/** Write the content type of a value, after its length. An empty text means that the value has no content type. */
+/** Write a value's content type, prefixed by its length. An empty string means that the value has no content type. */
 function writeContentType(writer: FrameWriter, contentType = ""): void {
   writer.u8(contentType.length);
   if (contentType !== "") writer.bytes(encodeUtf8(contentType));
@@ -140,7 +140,7 @@ function ttlIn(frame: Frame): number {
 
 /** On the wire, this time of expiry means that the value never expires. */
 const NEVER = Number.MAX_SAFE_INTEGER;
-/** The size of the fields before each value: its checksum, the times of its writing and its expiry, and its length. */
+/** Size of the header before each value: checksum, write time, expiry time and length. */
 const VALUE_HEADER_BYTES = 24;
 
 /** The answer to a read that met its quorum. */

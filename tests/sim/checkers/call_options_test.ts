@@ -57,7 +57,7 @@ Deno.test("the value of an update must expire when the last of the values that i
   verdict([], story(undefined, ["both"]));
 });
 
-Deno.test("the checkers report an expired value on a replica, unless it has a sibling that has not expired", () => {
+Deno.test("the checkers report a replica that keeps an expired value, unless the key has an unexpired sibling", () => {
   const evidence = (last: readonly string[]) => {
     const story = new Story();
     if (last.length > 0) story.put("stays");
@@ -107,7 +107,7 @@ Deno.test("a write with a damaged context must be refused and change nothing; a 
   });
 });
 
-Deno.test("if quorums are sloppy by default, the checkers report a missed write only if the write and the read were strict", () => {
+Deno.test("with sloppy quorums as the default, the checkers report a read that misses a write only if both used strict quorums", () => {
   const story = (write: { sloppy?: boolean }, read: { sloppy?: boolean }) => (k: Story) => {
     k.put("a", write);
     k.get([], read);

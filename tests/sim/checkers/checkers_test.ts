@@ -173,7 +173,7 @@ Deno.test("the checkers report a missing value that no delete can have removed",
   });
 });
 
-Deno.test("the checkers report a read that shows a value never written, a value written later, or a value twice", () => {
+Deno.test("the checkers report a read that returns a value that nobody wrote, a value from a later write, or the same value twice", () => {
   verdict(["a value that nobody wrote"], (k) => {
     k.get(["x"]);
     k.final([]);

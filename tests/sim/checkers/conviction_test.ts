@@ -32,7 +32,7 @@ function leadingTo(violation: Violation): string[] {
   return explainRun(report as Report).split("\n").slice(2, -1).map((line) => line.trim());
 }
 
-Deno.test("the report of a violation lists the calls that prove it, and the key's last calls and faults before it", () => {
+Deno.test("a violation report lists the calls that prove the violation, and the preceding faults and calls on the same key", () => {
   const [write, read] = [operations[2]!, operations[500]!];
   const detail = `${describe(write)}; missing from ${describe(read)}`;
   const lines = leadingTo({ checker: "lost", detail, key: "key0" });
@@ -46,7 +46,7 @@ Deno.test("the report of a violation lists the calls that prove it, and the key'
   ]);
 });
 
-Deno.test("the report of a violation lists the last calls of its key, or only faults if the violation has no key", () => {
+Deno.test("a violation report lists the last calls on the affected key, or only the faults if no key is affected", () => {
   const keyed = leadingTo({ checker: "differ", detail: "", key: "key1" });
   assertEquals([keyed.length, keyed.at(-1)], [120, describe(operations[999]!)]);
   const keyless = leadingTo({ checker: "crashed", detail: "" });

@@ -38,7 +38,7 @@ Deno.test("the checkers find nothing wrong with a healthy cluster of any size", 
   }
 });
 
-Deno.test("the checkers report replicas that differ, are missing, or cannot say what they hold", () => {
+Deno.test("the checkers report replicas that differ, are missing, or cannot be read at the end of a simulation", () => {
   const differ = "replicas differ";
   assertEquals(spoiled((e) => replica(e).version[0] = "a:9"), [differ]);
   assertEquals(spoiled((e) => replica(e).version.push("b:1")), [differ]);
@@ -69,7 +69,7 @@ Deno.test("the checkers report hash trees that differ, are missing or unknown, o
   assertEquals(spoiled((e) => node(e).status.store.trees.wrong = 1), ["a hash tree was wrong"]);
 });
 
-Deno.test("the checkers report equal replicas that do not match the last read", () => {
+Deno.test("the checkers report replicas that agree with each other but not with the final read", () => {
   const spoil = (change: (siblings: Draft<Evidence>["ending"]["replicas"][number]["siblings"]) => void) =>
     spoiled((e) => e.ending.replicas.forEach(({ siblings }) => change(siblings)));
   const other = "a replica holds other than what is read";

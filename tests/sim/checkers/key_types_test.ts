@@ -10,7 +10,7 @@ const BACK = "a deleted value is back";
 const TWICE = "a write shows as two siblings";
 const SHOWN = "an expired value is shown";
 
-Deno.test("each write to a counter adds another power of ten, so the sum shows which writes were counted, and how often", () => {
+Deno.test("each simulated increment adds a different power of ten, so a counter's digits show how often each increment was applied", () => {
   assertEquals([0, 2, 20, 21, 307].map(amountOf), ["1", "100", "100000000000000000000", "1e+21", "1e+307"]);
   assertEquals(amountsIn("1021"), ["1", "10", "10", "1000"]);
   assertEquals(amountsIn("1e+21"), ["1e+21"]);
@@ -44,7 +44,7 @@ Deno.test("the checkers report an increment that is lost, counts twice, or was n
   verdict(["a value that nobody wrote"], story("1011"));
 });
 
-Deno.test("a set or delete of a counter replaces the increments before it, and no others", () => {
+Deno.test("the checkers expect a set or delete of a counter to discard earlier increments and keep later ones", () => {
   const story = (number: string, isDelete = false) =>
     counting((add, k) => {
       add("1", { atMs: [0, 10] });
@@ -63,7 +63,7 @@ Deno.test("a set or delete of a counter replaces the increments before it, and n
   verdict([BACK], story("1001", true));
 });
 
-Deno.test("after two concurrent sets of a counter, the checkers expect one value, unless it was deleted", () => {
+Deno.test("after two concurrent sets of a counter, the checkers accept either value, and 0 only after a delete", () => {
   const story = (number: string, isDeleted = false) => (k: Story) => {
     k.put("1", { ...BLIND, atMs: [0, 10] });
     k.put("10", { ...BLIND, atMs: [20, 40] });
@@ -78,7 +78,7 @@ Deno.test("after two concurrent sets of a counter, the checkers expect one value
   verdict([LOST, STALE], story("1"));
 });
 
-Deno.test("when a counter expires, its increments are gone, and later ones must stay", () => {
+Deno.test("the checkers expect a counter to lose the increments made before it expired, and to keep later ones", () => {
   const story = (number: string) =>
     counting((add, k) => {
       k.put("1", { ...BLIND, ttlMs: 100, atMs: [0, 10] });
@@ -91,7 +91,7 @@ Deno.test("when a counter expires, its increments are gone, and later ones must 
   verdict([SHOWN], story("101"));
 });
 
-Deno.test("the checkers expect a listing to show all values of each item that existed throughout", () => {
+Deno.test("the checkers expect a listing to show all values of each item that existed during the whole listing", () => {
   const story = (...values: string[]) => (k: Story) => {
     k.put("a", { key: "item1" });
     k.put("b", { key: "item1" }); // concurrent, because it has no context
@@ -116,7 +116,7 @@ Deno.test("the checkers expect a listing to show all values of each item that ex
 
 const STRING = { key: "string" };
 
-Deno.test("a string has its newest value, and a change of its time to live never brings back an older value", () => {
+Deno.test("the checkers expect a Redis string to keep its newest value despite a concurrent EXPIRE", () => {
   const story = (...last: string[]) => (k: Story) => {
     k.put("a", { ...STRING, asked: 2, atMs: [0, 10] });
     k.expire({ ...STRING, ttlMs: 9_000, atMs: [20, 100] });
@@ -150,7 +150,7 @@ Deno.test("the last change of a string's time to live decides when the string ex
 });
 
 // Found by seed 7500263.
-Deno.test("a string that has expired may be missing, even if a later string with the same key gets a longer time to live", () =>
+Deno.test("the checkers accept that an expired Redis string is missing, even if its key is later rewritten with a longer TTL", () =>
   verdict([], (k) => {
     k.put("a", { ...STRING, asked: 2, ttlMs: 100, atMs: [0, 10] });
     k.get([], { ...STRING, atMs: [150, 160] });

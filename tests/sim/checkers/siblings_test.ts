@@ -41,7 +41,7 @@ Deno.test("the checkers report a value that is shown beside the value that repla
   });
 });
 
-Deno.test("the checkers accept a retried write beside the value that replaced it (seeds 987004059, 1800600361)", () => {
+Deno.test("the checkers let an overwritten value survive if its put was retried (seeds 987004059, 1800600361)", () => {
   const told = (isTwice: boolean, r = 1) => (k: Story) => {
     k.put("a", { isTwice });
     k.put("b", { after: k.get(["a"], { quorum: r }) });
@@ -53,7 +53,7 @@ Deno.test("the checkers accept a retried write beside the value that replaced it
   verdict([], told(true, 2), { sloppy: true });
 });
 
-Deno.test("the checkers compare R + W with the highest number of replicas during a history, not with the final one (seed 1760000372)", () => {
+Deno.test("if the number of replicas N changes during a simulation, the checkers test R + W > N with the largest N (seed 1760000372)", () => {
   const tell = (k: Story) => {
     k.put("a");
     k.del({ after: k.get(["a"]) });
@@ -144,7 +144,7 @@ Deno.test("the checkers report a deleted value that comes back, and accept a val
   });
 });
 
-Deno.test("the checkers accept that a retry brings back a write if the write was replaced while its own call was still open", () => {
+Deno.test("the checkers accept that a deleted or overwritten value reappears if its put was still pending and could be retried", () => {
   const story = (outcome: "ok" | "unknown") => (k: Story) => {
     k.put("a", { atMs: [0, 500], outcome });
     k.del({ after: k.get(["a"], { atMs: [100, 110] }), atMs: [200, 210] });

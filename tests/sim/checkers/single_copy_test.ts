@@ -42,7 +42,7 @@ for (const [name, temper] of Object.entries(TEMPERS)) {
   });
 }
 
-Deno.test("the checkers find no error if a stale read shows only the first of two versions of a retried write", () => {
+Deno.test("if a retry stores a write twice, the checkers accept a stale read that sees only the first version", () => {
   const base = {
     key: 0,
     informed: true,

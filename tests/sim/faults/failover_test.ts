@@ -30,7 +30,7 @@ async function assertOneSibling(client: Client): Promise<void> {
   for (const { siblings } of replicas) assertEquals(siblings.length, 1);
 }
 
-Deno.test("a write with an unknown outcome is not reported as failed after the client tries another node", () =>
+Deno.test("if a write may have succeeded and its retry on another node fails, the outcome is reported as unknown", () =>
   onStage({ nodes: 5 }, async (stage) => {
     const { cluster, world, sleep } = stage;
     const { primaries, strangers: [first, second] } = await cast(stage);

@@ -49,7 +49,7 @@ for (const fault of ["misdirectedReadRate", "bitFlipRate"] as const) {
     }));
 }
 
-Deno.test("damage to a node's journal does not bring back the ring from before the node joined", () =>
+Deno.test("a node with a damaged journal does not fall back to the one-member ring that it had before it joined", () =>
   thirdDown(async (stage) => {
     const { cluster, world } = stage;
     const disk = world.disk(machine(2));
@@ -101,7 +101,7 @@ Deno.test("damage to the last acknowledged write in a store's log is not taken f
     for (let n = 0; n < 5; n++) assertEquals(await answerOf(stage, client, 2, `k${n}`), "found");
   }));
 
-Deno.test("a store counts as incomplete if its log may lack an acknowledged write at the end (seed 471612020)", () =>
+Deno.test("a store whose log was truncated is marked as possibly missing acknowledged writes (seed 471612020)", () =>
   thirdDown(async (stage) => {
     const { cluster, world, until } = stage;
     const file = world.environment(machine(2)).disk.open(STORE, { write: true });
@@ -116,7 +116,7 @@ Deno.test("a store counts as incomplete if its log may lack an acknowledged writ
     for (let n = 0; n < 5; n++) assertEquals(await answerOf(stage, client, 2, `k${n}`), "found");
   }));
 
-Deno.test("a damaged store counts as incomplete, even after a crash at any step of its repair", () =>
+Deno.test("a damaged store stays marked as possibly missing writes, even after a crash at any step of its repair", () =>
   thirdDown(async (stage) => {
     const { cluster, world, sleep } = stage;
     const disk = world.disk(machine(2));

@@ -76,7 +76,7 @@ Deno.test("a node that is admitted but cannot save the ring refuses writes, and 
     await until(async () => (await again.admin("status", {})).members === 2);
   }));
 
-Deno.test("a member returns to its cluster even if its disk is a copy from before it joined (seeds 20014, 20105)", () =>
+Deno.test("a member whose disk is rolled back to before its join rejoins its cluster (seeds 20014, 20105)", () =>
   onStage({ nodes: 2 }, async ({ cluster, world, until }) => {
     const storage = { path: "data", reserveBytes: 0 };
     const start = () =>
@@ -101,7 +101,7 @@ Deno.test("a member returns to its cluster even if its disk is a copy from befor
     assertEquals(await read(), ["v"]);
   }));
 
-Deno.test("a member that restarts with a copy of its disk from before its join refuses writes once it reaches its cluster", () =>
+Deno.test("if a member is rolled back to before its join and takes a write while isolated, it refuses writes once it reconnects", () =>
   onStage({ nodes: 1 }, async ({ world, until }) => {
     const options = {
       ...{ logLevel: "silent", partitions: 16, port: 4001 } as const,
@@ -209,7 +209,7 @@ Deno.test("the availability check ignores a write that fails only because its ke
     assertEquals(await withOneDown(plan, cluster, [0, 1, 2]), []);
   }));
 
-Deno.test("a ring that only its newest member has learned reaches the other members, too (seed 7351602)", () =>
+Deno.test("if only the node that just joined knows the new ring, the other members still learn it (seed 7351602)", () =>
   onStage({ nodes: 3 }, async ({ cluster, world, until }) => {
     const storage = { path: "data", reserveBytes: 0 };
     await Node.start({ logLevel: "silent", partitions: 16, storage, port: 4001 }, world.environment("m4001"));

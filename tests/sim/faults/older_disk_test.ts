@@ -88,7 +88,7 @@ Deno.test("FAULTS 50: an isolated node with an older copy of its disk answers no
     await until(() => alone.get("k").then((got) => got.texts().includes("new"), () => false));
   }));
 
-Deno.test("FAULTS 50: a node with an older copy of its disk counts in no read until it has reached all members (seed 773565690)", () =>
+Deno.test("FAULTS 50: after a disk rollback, a node does not count towards R until it has contacted all members (seed 773565690)", () =>
   onStage({ nodes: 3 }, async (stage) => {
     const { cluster, world, sleep, until } = stage;
     const first = await cluster.connect({ to: [0] });
@@ -193,7 +193,7 @@ for (let seed = 1; seed <= 2; seed++) {
     }));
 }
 
-Deno.test("FAULTS 50: a node with an older copy of its disk does not vote, because it may have forgotten votes", () => {
+Deno.test("FAULTS 50: after a disk rollback, a node does not vote on ring changes: it may have forgotten votes", () => {
   const asked: string[] = [];
   const cores = {
     ringManager: {
@@ -233,7 +233,7 @@ Deno.test("FAULTS 50: a node with an older copy of its disk does not vote, becau
   });
 });
 
-Deno.test("FAULTS 50: if a node's disk is an older copy, the partitions that it received later count as incomplete (seed 986000427)", () =>
+Deno.test("FAULTS 50: a node rolled back to a disk snapshot refetches the partitions it gained after the snapshot (seed 986000427)", () =>
   onStage({ nodes: 4 }, async (stage) => {
     const { cluster, world, until, sleep } = stage;
     const backup = await withBackup(stage);

@@ -141,7 +141,7 @@ Deno.test("FAULTS 51: a node with a wiped store reports incomplete data, even af
     assertEquals(await stateOf(stage, 2), "serving");
   }));
 
-Deno.test("a node that ran without files (persist: false) notices later that its old files lack writes", () => {
+Deno.test("a node that is switched to persist: false and back notices that its old files have missed writes", () => {
   const storage = { persist: true, engine: "memory" as const };
   return onStage({ nodes: 3, node: { storage } }, async (stage) => {
     const { cluster, until } = stage;

@@ -16,7 +16,7 @@ Deno.test(`every combination of faults that must be tested occurs in the first $
   assertEquals([...counts].filter(([, count]) => count === 0), []);
 });
 
-Deno.test("planted bug: no random fault plan takes a single node down, and the count of fault combinations shows this", () => {
+Deno.test("planted bug: the random fault plans never take a node down; the coverage count of fault combinations shows the gap", () => {
   const tame = census(plans((plan) => ({
     ...plan,
     faults: plan.faults.filter(({ kind }) =>

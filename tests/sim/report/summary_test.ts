@@ -45,7 +45,7 @@ Deno.test("a simulator run fails if some kind of fault, event or scenario never 
   }
 });
 
-Deno.test("if a simulation run has too few histories, it is not checked for missing faults, and the summary says so", () => {
+Deno.test("a simulator run with too few histories skips the check that every kind of fault occurred, and its summary says so", () => {
   const totals = totalsOf(ENOUGH - 1, []);
   assertEquals(totals.missing({}), []);
   assertMatch(summarize(totals, {}, 1_000), new RegExp(`is checked from ${ENOUGH} histories on`));
@@ -58,7 +58,7 @@ Deno.test("a simulator run with --faults fails if a chosen fault was possible bu
   assertEquals(none.missing({ faults: ["ring", "two-way"], nodes: 3 }), ["two-way", "operations"]);
 });
 
-Deno.test("a run with all faults switched off does not fail because of missing faults, and its summary says that none happen", () => {
+Deno.test("if all faults are switched off, the simulator requires no fault to occur, and its summary says that none are injected", () => {
   for (
     const options of [{ faults: [] }, { except: FAULT_KINDS }, {
       faults: ["loss"],
@@ -83,7 +83,7 @@ Deno.test("with --faults, the summary says whether the chosen faults happened, a
   assertMatch(summarize(totalsOf(ENOUGH, ["operations"]), options, 1_000), /^FAILED: there was no loss: /m);
 });
 
-Deno.test("with --kind, the simulator counts the scenarios of that kind, and does not expect every fault", () => {
+Deno.test("with --kind, the simulator counts the chosen scenarios, and does not require every fault to occur", () => {
   const options = { kind: "large" } as const;
   const totals = totalsOf(ENOUGH, ["operations", "large histories"]);
   assertEquals(totals.missing(options), []);
@@ -119,7 +119,7 @@ Deno.test("a simulator run fails if retried writes often bring back overwritten 
   assertMatch(summarize(often, {}, 1_000), /^FAILED: late retries are not rare$/m);
 });
 
-Deno.test("a run of the simulator passes if retried writes brought replaced values back in only one of its histories (seeds 28990744 to 28991561)", () => {
+Deno.test("a simulator run passes if retries bring back overwritten values in only one simulated history (seeds 28990744 to 28991561)", () => {
   const totals = totalsOf(ENOUGH - 1, EVERYTHING);
   const counts = { [LATE_RETRIES]: ENOUGH };
   totals.add({

@@ -73,7 +73,7 @@ Deno.test("timeline: events are sorted by time, and recording them does not chan
   assertNotEquals((await simulate({ ...PLAN, seed: 3 })).traceHash, report.traceHash);
 });
 
-Deno.test("timeline: messages show the names of clients, and most calls begin when their request is sent", () => {
+Deno.test("timeline: every client appears in the messages, and most calls send a request at their start time", () => {
   const parties = new Set(ofType(events, "message").flatMap(({ from, to }) => [from, to]));
   for (const { client } of report.operations) assert(parties.has(client), client);
   const calls = ofType(events, "call");
@@ -132,7 +132,7 @@ const VIOLATED = {
   detail: "#3 1.0..2.0 c0: put key0 = c0.1 -> ok; missing from #5 3.0..4.0 c1: get key0 -> []",
 };
 
-Deno.test("timeline: a violation is placed at the end of its last call, and its calls are marked", () => {
+Deno.test("timeline: the calls involved in a violation are marked, and the violation is shown when they end", () => {
   const timeline = timelineOf(eyes, { ...report, violations: [VIOLATED] });
   const violation = ofType(timeline, "violation")[0]!;
   const ends = [3, 5].map((id) => report.operations[id]!.endMs);

@@ -192,7 +192,7 @@ Deno.test("planted bug: a failure detector with a fixed timeout is caught", () =
   assertMatch(findings.problems().join(), /false suspicions/);
 });
 
-Deno.test("planted bug: a failure detector that does not learn how often news arrives is caught", () => {
+Deno.test("planted bug: a failure detector that does not adapt to the observed heartbeat intervals is caught", () => {
   const findings = measured(7, 0.01, { spreads: 0, lives: 10 }, membership(Stubborn));
   assert(findings.suspectedMs(1) > 9_000, `${findings.suspectedMs(1)} ms`);
 });

@@ -114,7 +114,7 @@ Deno.test("FAULTS 52, 72: a node does not start on a copy of the directory of a 
     assertEquals((await believed(await cluster.connect({ to: [0] }))).length, 3);
   }));
 
-Deno.test("FAULTS 72: if all members move at once, they find each other again through two of the new addresses", () =>
+Deno.test("FAULTS 72: if all members restart at new addresses, two seed addresses suffice to reconnect them", () =>
   onStage({ nodes: 5 }, async (stage) => {
     const { cluster, until } = stage;
     const client = await cluster.connect();
@@ -137,7 +137,7 @@ async function startElsewhere({ world }: Stage) {
   await Node.start({ ...BASE, storage, port: 3002 }, world.environment(machine(1)));
 }
 
-Deno.test("an empty node at a member's address soon refuses writes, and names the command that helps", () =>
+Deno.test("an empty node at a dead member's address soon refuses writes, and suggests `denamo replace`", () =>
   onStage({ nodes: 3 }, async (stage) => {
     const { cluster, until } = stage;
     cluster.kill(1);
@@ -178,7 +178,7 @@ Deno.test("an empty node at the address of a dead member can replace that member
     assert((await others.get("k")).texts().includes("v"));
   }));
 
-Deno.test("an empty node at a member's address serves again after that member was removed", () =>
+Deno.test("an empty node at a dead member's address accepts writes once that member is removed from the ring", () =>
   onStage({ nodes: 3 }, async (stage) => {
     const { cluster, until } = stage;
     const lost = cluster.node(1).id;
@@ -191,7 +191,7 @@ Deno.test("an empty node at a member's address serves again after that member wa
     await until(() => client.put("k", "v").then(() => true, () => false));
   }));
 
-Deno.test("FAULTS 72: if two members move back, each while the other is down, a third one reconnects them (seed 989203129)", () =>
+Deno.test("FAULTS 72: if two members each change address while the other is down, they reconnect through a third (seed 989203129)", () =>
   onStage({ nodes: 3 }, async (stage) => {
     const { cluster, until } = stage;
     const client = await cluster.connect({ to: [0] });

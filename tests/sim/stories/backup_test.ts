@@ -292,7 +292,7 @@ Deno.test("a cluster restored while the old one still runs stays separate from i
     for (const index of [0, 1, 2]) assertEquals((await statusOf(stage, index)).alive, 3);
   }));
 
-Deno.test("two of three members are restored as a new cluster, which refuses the third, old member", () =>
+Deno.test("if two of three members are restored from backups as a new cluster, the third cannot connect to them", () =>
   onStage({ nodes: 3 }, async (stage) => {
     const { cluster, until, sleep } = stage;
     await (await cluster.connect()).put("k", "v", { w: 3 });
@@ -321,7 +321,7 @@ async function restored(stage: Stage, indexes: readonly number[]): Promise<void>
 }
 
 for (const indexes of [[0, 1, 2], [1, 2]]) {
-  Deno.test(`if ${indexes.length} of 3 members were restored and do not vote, an operator can let them vote again`, () =>
+  Deno.test(`if ${indexes.length} of 3 members were restored from backups, restoreVotes lets them vote on ring changes again`, () =>
     onStage({ nodes: 3, machines: 4 }, async (stage) => {
       const { cluster, until } = stage;
       await restored(stage, indexes);
@@ -341,7 +341,7 @@ for (const indexes of [[0, 1, 2], [1, 2]]) {
     }));
 }
 
-Deno.test("restoreVotes is refused while most members vote, and while a member does not answer", () =>
+Deno.test("restoreVotes is refused if a majority of the members can still vote, or if a member is unreachable", () =>
   onStage({ nodes: 3 }, async (stage) => {
     const { cluster } = stage;
     await restored(stage, [1]);

@@ -7,7 +7,7 @@ import { Node } from "../../../net/node.ts";
 import { Window } from "../../../net/wire/window.ts";
 import { failureOf, onStage } from "../stage.ts";
 
-Deno.test("a client's limit of open requests grows with answers to reads and writes, but not to admin calls", () => {
+Deno.test("a client's limit of requests in flight grows with each answered read or write, not with admin calls", () => {
   const window = new Window();
   return onStage({ nodes: 1, client: { core: { window: () => window } } }, async ({ cluster }) => {
     const client = await cluster.connect();

@@ -147,7 +147,7 @@ Deno.test("an older copy of a node's disk brings back no value whose tombstone w
     assertEquals(suspects, 0);
   }));
 
-Deno.test("an outdated hint from an older copy of a disk is refused and deleted (Riak's doomstone bug)", () =>
+Deno.test("a hint revived by a disk rollback does not resurrect a key whose tombstone was garbage-collected", () =>
   onStage({ nodes: 4, cores: SOON }, async (stage) => {
     const { cluster, world, sleep, until } = stage;
     await using guide = await client(stage);
@@ -180,7 +180,7 @@ Deno.test("an outdated hint from an older copy of a disk is refused and deleted 
 /** Hints are never delivered, because their recipient does not exist. */
 const KEPT: NodeCores = { ...SOON, handoff: { recipientsOf: () => ["ff".repeat(16)] } };
 
-Deno.test("while a node holds hints, no round of tombstone collection ends, and no tombstone is removed", () =>
+Deno.test("while a node holds undelivered hints, tombstone garbage collection removes no tombstone", () =>
   onStage({ nodes: 4, cores: KEPT }, async (stage) => {
     const { cluster, sleep, until } = stage;
     await using guide = await client(stage);

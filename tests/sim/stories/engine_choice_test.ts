@@ -45,7 +45,7 @@ for (const [first, second] of PAIRS) {
     });
   });
 
-  Deno.test(`a node with an empty ${first} store can switch to ${second}, but not back after a write`, () => {
+  Deno.test(`a node can change its engine from ${first} to ${second} while empty, but not back after a write`, () => {
     const storage: { engine: EngineName } = { engine: first };
     return onStage({ nodes: 1, node: { storage } }, async (stage) => {
       const { cluster, world } = stage;

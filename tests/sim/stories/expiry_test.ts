@@ -100,7 +100,7 @@ Deno.test("expiry: a replica that was away while a value expired does not bring 
     for (const siblings of await held(cluster, "k")) assertMatch(siblings, /^tombstone(,tombstone)*$/);
   }));
 
-Deno.test("planted bug: the expirer deletes without a context, and replicas keep the expired value", async () => {
+Deno.test("planted bug: expired values are deleted without a causal context, so the replicas keep them", async () => {
   const all = (_: unknown, __: unknown) => new Uint8Array(0);
   await assertRejects(() =>
     onCluster(async (cluster) => {

@@ -187,10 +187,10 @@ function createAgain(cores: NodeCores = {}): Promise<void> {
   });
 }
 
-Deno.test("a write that a stand-in accepts after a handoff does not replace the write that the stand-in has handed over", () =>
+Deno.test("after a stand-in node has handed off a hinted write, its next write to the same key does not overwrite the first", () =>
   createAgain());
 
-Deno.test("planted bug: a hint store keeps its id in version vectors after a handoff, and a write is lost", () =>
+Deno.test("planted bug: a hint store reuses its version-vector id after a handoff, and a write is lost", () =>
   assertCaught(createAgain({ hintStore: { mustRenew: () => false } })));
 
 Deno.test("planted bug: hints go to the wrong owner, and the right one lacks the write", () => {

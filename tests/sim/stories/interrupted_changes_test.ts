@@ -9,7 +9,7 @@ import { machine, onStage } from "../stage.ts";
 import { down, isAtRest, joined, KEYS, newcomer, underLoad } from "../under_load.ts";
 
 for (const nodes of [2, 3]) {
-  Deno.test(`if a node is lost while it joins ${nodes} members, it is removed by force, and no write is lost`, () =>
+  Deno.test(`a node that dies while joining a ${nodes}-node cluster can be force-removed, and no write is lost`, () =>
     onStage({ nodes }, async (stage) => {
       const { cluster, until } = stage;
       const { lost } = await underLoad(stage, async (client) => {
@@ -114,7 +114,7 @@ Deno.test("FAULTS 55: a member that leaves while another member is down keeps se
     assertEquals([lost, failures], [[], []]);
   }));
 
-Deno.test("hints for moving partitions go to the owners that are up, and are kept for those that are down", () =>
+Deno.test("during a join, hints are delivered to owners that are up, and kept for owners that are down", () =>
   onStage({ nodes: 5 }, async (stage) => {
     const { cluster, until } = stage;
     const [back, away] = [cluster.node(3).id, cluster.node(4).id];
@@ -213,6 +213,6 @@ Deno.test("with R = 1, no write is lost while partitions move, even if new owner
   assertEquals(await lostWith({ mover: { isCopied: () => true } }, 1), 0);
 });
 
-Deno.test("a dead proposer's ballot does not block a ring change, because the next ballot is higher (seed 5127)", async () => {
+Deno.test("a ring change succeeds although an earlier proposer died with a vote still open (seed 5127)", async () => {
   assertEquals((await simulate(planOf(5127, { kind: "mixed" }))).violations, []);
 });

@@ -94,7 +94,7 @@ async function stuck(
   });
 }
 
-Deno.test("a member leaves only when another member has room for its hints, or after the hints were delivered", () => {
+Deno.test("if no other member has room for a leaving member's hints, it leaves after delivering them", () => {
   let isFull = false;
   const cores: NodeCores = { hintStore: { hasRoom: () => !isFull && (isFull = true) } };
   return stuck(cores, async ({ cluster, until }, { owner, guide }) => {
@@ -113,7 +113,7 @@ Deno.test("a leave waits while background work is paused on the leaving member",
     await until(() => isAtRest(guide, NODES - 1));
   }, PAUSED));
 
-Deno.test("a leave that waits for its hints can be cancelled, or ended by removing the member by force", async () => {
+Deno.test("if undelivered hints block a leave, an operator can cancel it or force-remove the member", async () => {
   await stuck({}, async ({ until, cluster }, { keeper, guide }) => {
     const cancelled = await guide.admin("cancel", {});
     assert(cancelled.ok, JSON.stringify(cancelled));

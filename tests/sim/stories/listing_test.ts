@@ -179,7 +179,7 @@ Deno.test("listing: no key is missing while a node joins and partitions move", (
     assertEquals(await keysOf(joiner), keys);
   }));
 
-Deno.test("listing: a key with a value and thousands of items is returned once", () =>
+Deno.test("listing: a key appears once, even if it holds both a value and a collection of thousands of items", () =>
   onStage({ nodes: 3 }, async ({ cluster }) => {
     const client = await cluster.connect();
     const names = Array.from({ length: 2_500 }, (_, n) => `${n}`.padStart(5, "0"));
@@ -191,7 +191,7 @@ Deno.test("listing: a key with a value and thousands of items is returned once",
     assertEquals(await Array.fromAsync(client.items("b").range(), ({ item }) => decodeUtf8(item)), names);
   }));
 
-Deno.test("listing: a delete with the context of a listed item does not touch a newer value", () =>
+Deno.test("listing: a delete that uses the context from a listing keeps a value written after the listing", () =>
   onStage({ nodes: 3 }, async ({ cluster }) => {
     const client = await cluster.connect();
     const members = client.items("set");

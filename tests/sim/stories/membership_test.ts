@@ -93,7 +93,7 @@ Deno.test("a one-node cluster whose directory was restored from a copy still let
     assert(outcome.ok, JSON.stringify(outcome));
   }));
 
-Deno.test("FAULTS 55: a node can join right after another node that is slow to save the new ring", () =>
+Deno.test("FAULTS 55: two nodes can join one right after the other, even if the first is slow to save the ring", () =>
   onStage({ nodes: 1 }, async (stage) => {
     const { cluster, world } = stage;
     const { client: slow } = await loner(stage, 4001);
@@ -203,7 +203,7 @@ Deno.test("while the ring changes many times under load, no request fails, and e
     assert(slowestMs < 400, `a request took ${slowestMs} ms`);
   }));
 
-Deno.test("if a client writes to a node that joins, the node and the cluster agree on whether the node has joined", async () => {
+Deno.test("if a write to a node races with its join, the node and the cluster agree on whether the join succeeded", async () => {
   for (let delayMs = 0; delayMs < 6; delayMs += 0.4) {
     await onStage({ nodes: 2 }, async (stage) => {
       const { cluster, sleep, until } = stage;
@@ -252,7 +252,7 @@ Deno.test("a node that loses power while it joins can join after its restart", a
   }
 });
 
-Deno.test("a restarted node learns from others that it had joined before its restart (seed 985002168)", async () => {
+Deno.test("a node that crashed while joining later learns that its join succeeded (seed 985002168)", async () => {
   let inDoubt = 0;
   for (let delayMs = 0; delayMs < 6; delayMs += 0.4) {
     await onStage({ nodes: 3 }, async (stage) => {

@@ -44,7 +44,7 @@ Deno.test("a new member gets thousands of partitions with little data in a few s
   });
 });
 
-Deno.test("FAULTS 55: if a member leaves while clients write, its process ends; 57: if it returns, it is refused", () =>
+Deno.test("FAULTS 55: a member that leaves under load exits; 57: if it is restarted, the cluster refuses it", () =>
   onStage({ nodes: 4 }, async (stage) => {
     const { cluster, until, sleep } = stage;
     const leaver = cluster.node(3);
@@ -97,7 +97,7 @@ Deno.test("the preview of a leave reports a member that cannot be reached, as th
     assertEquals(left.ok ? null : left.code, "unreachable");
   }));
 
-Deno.test("a member cannot replace another, a live member is not removed, and a node with data cannot join", () =>
+Deno.test("`replace` by an existing member, `forceRemove` of a live member and `join` with data are all refused", () =>
   onStage({ nodes: 3 }, async (stage) => {
     const { cluster } = stage;
     const member = await cluster.connect({ to: [1] });
@@ -112,7 +112,7 @@ Deno.test("a member cannot replace another, a live member is not removed, and a 
     assertEquals(preview.ok ? null : preview.code, "has-data");
   }));
 
-Deno.test("FAULTS 51: an empty node can replace a member whose machine is lost; 55: even if another member restarts", () =>
+Deno.test("FAULTS 51: an empty node can replace a lost member; 55: the replacement completes even if another member restarts", () =>
   onStage({ nodes: 3 }, async (stage) => {
     const { cluster, until, sleep } = stage;
     const old = cluster.node(2).id;
@@ -206,7 +206,7 @@ Deno.test("FAULTS 59: a leaving member remains a member while it keeps hints, an
     await until(() => isAtRest(client, 4));
   }));
 
-Deno.test("planted bug: a member leaves before delivering its hints, so it exits as removed, not as having left", () =>
+Deno.test("planted bug: a member leaves with undelivered hints, and its exit reason wrongly says `removed`", () =>
   onStage({ nodes: 5, cores: { ...UNDELIVERED, mover: { isEmptied: () => true } } }, async (stage) => {
     const { client, terminated } = await leaveWithHints(stage);
     const { reason } = await terminated;

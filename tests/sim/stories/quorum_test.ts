@@ -77,7 +77,7 @@ async function disagreement(stage: Stage): Promise<{ replicas: number[]; client:
 /** Without anti-entropy, so that only reads repair replicas. */
 const UNMENDED: NodeCores = { antiEntropy: { partnersOf: () => [] } };
 
-Deno.test("if the replicas hold v2, v1 and nothing, a read with R = 2 finds v2 (in RLDB, denamo's predecessor, it failed)", () =>
+Deno.test("if three replicas hold a new value, an old value and no value, a read with R = 2 returns the new value", () =>
   onStage({ nodes: 3, cores: UNMENDED }, async (stage) => {
     const { client } = await disagreement(stage);
     assertEquals((await client.get("k", { r: 2 })).texts(), ["22"]);

@@ -122,7 +122,7 @@ Deno.test("the node that founded a cluster loses its disk, and does not found a 
     assertEquals((await second!.get("k")).texts(), ["v"]);
   }));
 
-Deno.test("a node that has lost its journal does not open its old store under a new id", () =>
+Deno.test("a node refuses to start if its data exists but the journal with its node id is lost", () =>
   onStage({ nodes: 1 }, async (stage) => {
     const client = await start(stage, 4001, []);
     await client.put("k", "v");

@@ -101,7 +101,7 @@ Deno.test("traces: the trace of a write shows its coordinator, the replicas on a
     assertEquals(attributeOf(spans, "read", "denamo.siblings"), ["2"]);
   }));
 
-Deno.test("traces: while a node is down, the trace of a write shows its stand-in, and that of a read which nodes answered", () =>
+Deno.test("traces: with one owner down, a write's trace shows the stand-in node, and a read's trace shows the nodes that answered", () =>
   withTraces(4, async (cluster, spans) => {
     await using client = await cluster.connect({ to: [0] });
     const { replicas } = await client.admin("explain", { key: encodeUtf8("k"), timeoutMs: 1_000 });
@@ -140,7 +140,7 @@ Deno.test("traces: if the collector is unreachable, requests succeed, and droppe
   });
 });
 
-Deno.test("traces: nodes continue the trace of a caller, and keep it even without a collector", async () => {
+Deno.test("traces: nodes add their spans to a caller's trace, and store them even without a collector", async () => {
   await using cluster = await Cluster.inProcess({ nodes: 3, seed: 1, node: { partitions: 4 } });
   await cluster.run(async () => {
     await using client = await cluster.connect({ to: [0] });

@@ -26,7 +26,7 @@ Deno.test("set replaces all values of the key: after 200 calls there is one valu
   }));
 
 for (const count of [20, 400]) {
-  Deno.test(`${count} concurrent updates that each add one to a key give ${count}`, () =>
+  Deno.test(`after ${count} concurrent update() calls that each add 1 to a key, the value is ${count}`, () =>
     onStage({ nodes: 3 }, async ({ cluster }) => {
       const client = await cluster.connect();
       await Promise.all(Array.from({ length: count }, () => client.update("count", oneMore)));
@@ -168,7 +168,7 @@ function userOf(found: GetResult): string | undefined {
   return found.texts().includes(ENDED) ? undefined : found.text();
 }
 
-Deno.test("a login session marked as ended stays ended despite a concurrent renewal, but a deleted session may come back", () =>
+Deno.test("a concurrent renewal can revive a login session that was deleted, but not a session that was marked as ended", () =>
   onStage({ nodes: 3, seed: 7 }, async ({ cluster, sleep }) => {
     const [ann, bob, eve] = await Promise.all([0, 1, 2].map((index) => cluster.connect({ to: [index] })));
     const [anns, bobs, eves] = [new Sessions(ann!), new Sessions(bob!), new Sessions(eve!)];
