@@ -15,9 +15,9 @@ const ALL: KeyRange = { after: null, upTo: null };
 const ITEMS: KeyRange = rangeOf(itemsPrefixOf(new Uint8Array(0)));
 
 /**
- * Returns the ranges of stored keys in which a listing continues: the clients' keys with a prefix, and their items,
- * such as hash fields. If `after` is a client's key, its items are skipped. If `after` is an item, the listing
- * continues with the next item of the same key.
+ * Returns the key ranges that remain to be scanned for keys that begin with `prefix`. The scan has reached `after`.
+ * The engine also stores the items of a key, such as hash fields, and the ranges include them. If `after` is a plain
+ * key, its items are skipped. If `after` is an item, the scan continues with the next item of the same key.
  */
 export function rangesAfter(prefix: Uint8Array, after: Cut): readonly KeyRange[] {
   const last = after && (readStoredKey(after) ?? { key: after });

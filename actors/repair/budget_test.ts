@@ -41,7 +41,7 @@ Deno.test("budget: background work may use the full rate, but only a small part 
   assert(slow > LIMITS.backgroundLeastBytesPerS / 2, `${slow}`);
 });
 
-Deno.test("planted bug: a budget that ignores slow clients spends too much", async () => {
+Deno.test("planted bug: background work does not slow down when client latency rises; the test detects it", async () => {
   const heedless: typeof nextRate = (_rate, _p99, { mostBytesPerS }) => mostBytesPerS;
   assert(await spending(60_000, 200, heedless) > LIMITS.backgroundBytesPerS / 8);
 });

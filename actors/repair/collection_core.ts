@@ -47,7 +47,7 @@ export const COLLECTOR_MESSAGES = {
   close: step,
   /** From now on, let the replica store refuse objects from before this round of tombstone collection. */
   seal: step,
-  /** Ask all owners to remove the listed tombstones and old metadata. Returns how many copies were changed. */
+  /** Ask all owners to remove the listed tombstones and write history. Returns how many copies were changed. */
   collect: { body: step.body, reply: record({ removed: integer(0) }) },
 };
 

@@ -163,7 +163,7 @@ class Collector {
     return answers;
   }
 
-  /** Finds the keys from which all owners can remove tombstones or old metadata. Returns this member's report. */
+  /** Finds the keys from which all owners can remove tombstones or write history. Returns this member's report. */
   async list(asked: number): Promise<Report> {
     const { collection, ring: ringOf } = this.options;
     const ring = ringOf();

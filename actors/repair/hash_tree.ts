@@ -304,7 +304,7 @@ export class HashTree {
   }
 }
 
-/** Creates leaves from keys. The last leaf has the keys after the last boundary, and may be empty. */
+/** Groups sorted keys into leaves. A new leaf begins after each key for which `isCut` is true, even the last key. */
 function leavesOf(entries: readonly HashedKey[], leafKeys: number): Leaf[] {
   const leaves = [newLeaf()];
   for (const { key, hash } of entries) {

@@ -1,5 +1,5 @@
 /**
- * An index of the keys in a replica store: the hash trees, the keys with tombstones or old metadata that can be
+ * An index of the keys in a replica store: the hash trees, the keys with tombstones or write history that can be
  * removed, and the times at which values expire. Every write updates it. After a start, the store reads all records to
  * build the hash trees (`trees.ts`), and also fills this index.
  */
@@ -49,7 +49,7 @@ export class KeyIndex {
 
   /**
    * Updates the index after a write. `object` is the decoded new object. The caller may pass null if the object has no
-   * tombstone, expiry time or old metadata. `before` is the old record: null if there was none, undefined if damaged.
+   * tombstone, expiry time or write history. `before` is the old record: null if there was none, undefined if damaged.
    */
   onWrite(
     { partition, key }: { readonly partition: number; readonly key: Uint8Array },
@@ -101,7 +101,7 @@ export class KeyIndex {
  */
 export class KnownKeys {
   size = 0;
-  /** The number of keys whose tombstones or old metadata were removed since the start. */
+  /** The number of keys whose tombstones or write history were removed since the start. */
   collected = 0;
   /** Partitions that have more keys to clean up than can be remembered. */
   readonly #more = new Set<number>();

@@ -1,12 +1,12 @@
 /**
- * The messages that remove tombstones and old metadata (`objects/history.ts`) from a replica store, and that ask how
+ * The messages that remove tombstones and write history (`objects/history.ts`) from a replica store, and that ask how
  * reliable its data is. `actors/repair/collector.ts` and `actors/repair/refiller.ts` send them.
  */
 
 import { FIELD, PAGE_ENTRIES, placement } from "./protocol.ts";
 import { flag, integer, list, nullable, type ProtocolOf, record, type Shaped } from "../runtime/shape.ts";
 
-/** The keys from which tombstones or old metadata can be removed, by partition. */
+/** The keys from which tombstones or write history can be removed, by partition. */
 export type RemovableKeys = readonly { readonly partition: number; readonly keys: readonly Uint8Array[] }[];
 
 export const REMOVAL_MESSAGES = {
@@ -16,11 +16,11 @@ export const REMOVAL_MESSAGES = {
     reply: record({
       /** False if this replica cannot take part in the garbage collection of this partition's tombstones now. */
       ok: flag,
-      /** One object hash for each requested key; null if the object has no tombstones or old metadata to remove. */
+      /** One object hash for each requested key; null if the object has no tombstones or write history to remove. */
       hashes: list(nullable(FIELD.hash), PAGE_ENTRIES),
     }),
   },
-  /** Remove tombstones and old metadata from objects that still have these hashes. Returns how many objects changed. */
+  /** Remove tombstones and write history from objects that still have these hashes. Returns how many objects changed. */
   remove: {
     body: record({ ...placement, keys: list(record({ key: FIELD.key, hash: FIELD.hash }), PAGE_ENTRIES) }),
     reply: record({ removed: integer(0, PAGE_ENTRIES) }),
@@ -55,7 +55,7 @@ export interface StoreLife {
 
 export type RemovalProtocol = ProtocolOf<typeof REMOVAL_MESSAGES> & {
   life: [Record<never, never>, StoreLife];
-  /** List at most `most` keys from which tombstones or old metadata can be removed. Sent only by this node. */
+  /** List at most `most` keys from which tombstones or write history can be removed. Sent only by this node. */
   listRemovable: [{ most: number }, RemovableKeys];
   /** Rewrite the damaged files of the store. Sent only by this node. */
   mend: [Record<never, never>, void];

@@ -1,5 +1,5 @@
 /**
- * Removes tombstones and old metadata (`objects/history.ts`) from a replica store, in three steps: list the keys from
+ * Removes tombstones and write history (`objects/history.ts`) from a replica store, in three steps: list the keys from
  * which something can be removed, report the hashes of their durable objects, and remove the data if all owners have
  * the same hashes. `actors/repair/collector.ts` decides when each step happens.
  */
@@ -27,7 +27,7 @@ export interface RemoverParts {
   readonly partitions: Pick<Partitions, "positionIn" | "isSound" | "onDamaged">;
 }
 
-/** A record with tombstones or old metadata that can be removed. If it is damaged, `object` and `hash` are null. */
+/** A record with tombstones or write history that can be removed. If it is damaged, `object` and `hash` are null. */
 interface Found {
   readonly record: EncodedObject;
   readonly object: StoredObject | null;
@@ -37,7 +37,7 @@ interface Found {
 export class Remover {
   constructor(readonly parts: RemoverParts) {}
 
-  /** Lists keys with removable tombstones or old metadata, in the partitions whose first owner is this node. */
+  /** Lists keys with removable tombstones or write history, in the partitions whose first owner is this node. */
   list(most: number): RemovableKeys {
     const { index: { tombstones, histories }, partitions: copies } = this.parts;
     let left = most;
@@ -52,7 +52,7 @@ export class Remover {
 
   /**
    * Returns the hashes of the objects under these keys, as soon as the objects are durable. Only objects that can be
-   * cleaned up get a hash: deleted objects, and objects with much old metadata. The other keys get null.
+   * cleaned up get a hash: deleted objects, and objects with a long write history. The other keys get null.
    */
   async hashes(placement: Placement, keys: readonly Uint8Array[]): Promise<Hashes> {
     const { objects, partitions } = this.parts;
@@ -71,7 +71,7 @@ export class Remover {
     return partitions.isSound(placement) ? { ok: true, hashes } : NO_HASHES;
   }
 
-  /** Removes tombstones and old metadata from objects that still have the given hashes. Returns how many changed. */
+  /** Removes tombstones and write history from objects that still have the given hashes. Returns how many changed. */
   async remove({ partition, epoch, keys }: Removal): Promise<{ removed: number }> {
     const { core, objects, index: { trees, tombstones, histories }, partitions } = this.parts;
     if (!partitions.isSound({ partition, epoch })) return { removed: 0 };

@@ -61,7 +61,7 @@ export function ordinal<T extends string>(words: readonly T[], word: T): number 
 /** Decode a string enum value from its index in `words`. Throws a {@link WireError} if the index is out of range. */
 export function word<T extends string>(words: readonly T[], at: number): T {
   const found = words[at];
-  if (found === undefined) throw new WireError("bad-body", `the message contains the unknown code ${at}`);
+  if (found === undefined) throw new WireError("bad-body", `the message has the unknown status code ${at}`);
   return found;
 }
 
