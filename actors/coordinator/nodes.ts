@@ -244,7 +244,7 @@ export class Nodes {
     this.read(node, { ...question, deadline: now + LOST_MS });
   }
 
-  /** The unresponsive nodes to ping. Nodes that the gossiper reports as down are omitted: it also reports recovery. */
+  /** The unresponsive nodes to ping. Nodes that are down need no ping, because the gossiper reports their return. */
   toProbe(): readonly NodeId[] {
     return [...this.lost].filter((node) => !this.#down.has(node));
   }

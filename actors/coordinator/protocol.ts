@@ -173,15 +173,15 @@ export type CoordinatorProtocol = OriginProtocol & {
   stored: [{ tickets: readonly number[]; replica: NodeId }, void];
   /** A replica's answer to `replica_store.write`. A success usually arrives as the message `stored` instead. */
   replicaWrote: [{ ticket: number; replica: NodeId; answer: WriteAnswer }, void];
-  /** This node's replica store or hint store has created a version, or refused to. Sent only by this node. */
+  /** This node's replica store or hint store has created a version, or refused to. Never sent to a peer. */
   created: [{ ticket: number; answer: VersionAnswer }, void];
-  /** The ring has changed. Sent only by this node. */
+  /** The ring has changed. Never sent to a peer. */
   ring: [{ ring: Ring }, void];
-  /** The connection to a member broke, or the member seems to be down. Messages may be lost. Sent only by this node. */
+  /** The connection to a member broke, or the member seems to be down. Messages may be lost. Never sent to a peer. */
   peerLost: [{ node: NodeId }, void];
-  /** The gossiper's view of a member has changed. Sent only by this node. */
+  /** The gossiper's view of a member has changed. Never sent to a peer. */
   liveness: [{ node: NodeId; liveness: Liveness }, void];
-  /** Send a hint to its recipients, and return the result. Sent only by this node. */
+  /** Send a hint to its recipients, and return the result. Never sent to a peer. */
   deliver: [Delivery, HintFate];
   /** Check the deadlines of all requests. Sent by the coordinator's own timer. */
   sweep: [Record<never, never>, void];

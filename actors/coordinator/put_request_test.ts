@@ -188,7 +188,7 @@ Deno.test("put: an unconditional overwrite reads its context before it is forwar
   assertEquals(decodeSeen(forwarded[0]!.context!, KEY, CLUSTER)?.clock, [{ actor: ACTOR, counter: 4 }]);
 });
 
-Deno.test("put: a retried overwrite creates no second version if a replica has the first attempt (7050443)", () => {
+Deno.test("put: a retried overwrite creates no second version if a replica has the first attempt (simulator seed 7050443)", () => {
   const { put, said, forwarded, created, world } = begin(OTHERS, { replace: true, requestId: REQUEST, w: 2 });
   for (const replica of OTHERS) put.onReplicaRead(replica, { ok: true, object: object("made before") });
   assertEquals(said.slice(2), ["read cd", "read ef"]);

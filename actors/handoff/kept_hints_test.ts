@@ -117,7 +117,7 @@ Deno.test("kept hints: the hints for all members are counted, but each is return
   assertEquals(await hints.read(TARGET, keyOf(0)), null);
 });
 
-Deno.test("kept hints: if damage to the disk brings back an old copy of a hint, the copy is delivered, too (7000992)", async () => {
+Deno.test("kept hints: if damage to the disk brings back an old copy of a hint, the copy is delivered, too (simulator seed 7000992)", async () => {
   const { engine } = await keep(2);
   await engine.write([{ partition: 1, key: keyOf(1), record: hintFor(TARGET, 4) }]);
   const { hints } = await hintsIn(engine);

@@ -48,17 +48,17 @@ export type HintStoreProtocol = ProtocolOf<typeof HINT_STORE_MESSAGES> & {
   keep: [Keep, void];
   /** Read all hints for a key, merged into one object. Answered with `coordinator.replicaRead`. */
   read: [ReplicaRead, void];
-  /** Create a version as the replica store does, but merge it with the hints for the key. Sent only by this node. */
+  /** Create a version as the replica store does, but merge it with the hints for the key. Never sent to a peer. */
   createVersion: [HintedVersionRequest, void];
   /** Count the hints again. Sent by the store's own timer. */
   count: [Record<never, never>, void];
   targets: [Record<never, never>, readonly NodeId[]];
   page: [{ target: NodeId; after: Uint8Array | null }, HintPage];
-  /** Delete hints, unless they have changed since they were read. Sent only by this node. */
+  /** Delete hints, unless they have changed since they were read. Never sent to a peer. */
   discard: [{ target: NodeId; hints: readonly Hint[]; isOutdated: boolean }, void];
   /**
    * From now on, refuse hints from before the round `epoch` of tombstone collection. `isClosed` is false if the store
-   * still has such old hints. Sent only by this node.
+   * still has such old hints. Never sent to a peer.
    */
   close: [{ epoch: number }, { isClosed: boolean }];
   describe: [Record<never, never>, HintStoreStatus];

@@ -47,9 +47,9 @@ export const LEAD_MESSAGES = {
 };
 
 export type LeadProtocol = OriginProtocol & ProtocolOf<typeof LEAD_MESSAGES> & {
-  /** Find the key's lead (the first owner that can be reached), and let it make the change. Sent only by this node. */
+  /** Find the key's lead (the first owner that can be reached), and let it make the change. Never sent to a peer. */
   change: [KeyChange & Pick<ClientRequest, "patient">, ChangeOutcome];
-  /** The connection to a member broke. The member may have made changes without answering. Sent only by this node. */
+  /** The connection to a member broke, so the outcome of requests that were sent to it is unknown. */
   peerLost: [{ node: NodeId }, void];
   /** This node's coordinator has crashed, and will not answer the requests that were under way. */
   abandoned: [Record<never, never>, void];

@@ -60,7 +60,7 @@ export type ListedItem = {
   readonly item: Uint8Array;
   /** Concurrent writes may have left several values. */
   readonly values: readonly SiblingValue[];
-  /** A write of the item with this context replaces exactly these values. */
+  /** Pass this context to a write of the item, to replace exactly the values that were listed. */
   readonly context: Uint8Array;
 };
 
@@ -89,6 +89,6 @@ export type KeyListerProtocol = {
   list: [ListRequest, Listed | Failure];
   items: [ItemsRequest, ListedItems | Failure];
   firstItem: [FirstItemRequest, FirstItem | Failure];
-  /** The connection to a member broke. Sent only by this node. */
+  /** The connection to a member broke. Never sent to a peer. */
   peerLost: [{ node: NodeId }, void];
 };

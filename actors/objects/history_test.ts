@@ -23,7 +23,7 @@ function writtenBy(times: number, sizeBytes: number | null): StoredObject {
   return object!;
 }
 
-Deno.test("an object's metadata needs pruning after 8 overwrites, or after more if its value is large (6000579)", () => {
+Deno.test("a key's write history is removed only if it is long, and not small compared to the value (simulator seed 6000579)", () => {
   const isLong = (times: number, sizeBytes: number | null) => hasLongHistory(writtenBy(times, sizeBytes));
   // Each write but the last leaves a clock entry of 24 bytes and a replaced request of 15.
   assertEquals([isLong(8, 10), isLong(9, 10)], [false, true]);

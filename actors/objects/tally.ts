@@ -125,7 +125,7 @@ function isOpen({ counter, seenCounter }: TallyEntry): boolean {
   return counter > seenCounter;
 }
 
-/** The number that a reader gets, in units of 10^-17 as in {@link unitsIn}. Null if the value is not a number. */
+/** A counter's base value plus its increments, in units of 10^-17. Null if the base value is not a number. */
 function sumOf({ base, entries }: Summands): bigint | null {
   let sum = base === null || base.tombstone ? 0n : unitsIn(decodeUtf8(base.value));
   if (sum === null) return null;

@@ -237,9 +237,9 @@ export const OPERATOR_MESSAGES = {
 
 /** All messages to the operator: from people and tools, from other members, and from this node. */
 export type OperatorActorProtocol = OperatorProtocol & ProtocolOf<typeof OPERATOR_MESSAGES> & {
-  /** A vote on the next ring has blocked client writes for too long: end it. Sent only by this node. */
+  /** A vote on the next ring has blocked client writes for too long: end it. Never sent to a peer. */
   inquire: [Record<never, never>, void];
-  /** Tells this single-node cluster that a node of another cluster has connected to it. Sent only by this node. */
+  /** Tells this single-node cluster that a node of another cluster has connected to it. Never sent to a peer. */
   contacted: [{ known: string }, void];
   /** Check whether this node's address still belongs to a member of another cluster. Sent by a timer. */
   lookAgain: [Record<never, never>, void];

@@ -15,7 +15,7 @@ import { objectOf, TestSide } from "./testing/side.ts";
 
 const KEYS = 6;
 
-Deno.test("hash tree: an anti-entropy exchange repairs a tree that is incomplete after a read error (1800700514)", async () => {
+Deno.test("hash tree: an anti-entropy exchange repairs a tree that is incomplete after a read error (simulator seed 1800700514)", async () => {
   const theirs = await TestSide.open();
   const first = await TestSide.open();
   for (let n = 0; n < KEYS; n++) {

@@ -68,7 +68,7 @@ Deno.test("refill: restoring a lost partition starts over after a restart, a mis
   }
 });
 
-Deno.test("refill: a node with an older ring is sent no data (843094288)", async () => {
+Deno.test("refill: a node with an older ring is sent no data (simulator seed 843094288)", async () => {
   const stage = await storeStage({ others: LOSSY.others });
   await stage.write(objectOf("v"), 0);
   await stage.ring(3);

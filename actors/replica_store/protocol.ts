@@ -221,32 +221,32 @@ export type ReplicaStoreProtocol = ControlProtocol & {
   read: [ReplicaRead, void];
   /** Merge an object into the stored object. Answered with `coordinator.stored` when the result is durable. */
   write: [ReplicaWrite, void];
-  /** Create a version. Answered with `coordinator.created`, then with `stored` when durable. Sent only by this node. */
+  /** Create a version. Answered with `coordinator.created`, then with `stored` when durable. Never sent to a peer. */
   createVersion: [VersionRequest, void];
-  /** Use this ring from now on. Sent only by this node. */
+  /** Use this ring from now on. Never sent to a peer. */
   ring: [{ ring: Ring }, void];
-  /** Mark all partitions as incomplete, because the data directory may be an old backup. Sent only by this node. */
+  /** Mark all partitions as incomplete, because the data directory may be an old backup. Never sent to a peer. */
   loseAll: [Record<never, never>, void];
-  /** List the partitions whose copies must be repaired. Sent only by this node. */
+  /** List the partitions whose copies must be repaired. Never sent to a peer. */
   listIncomplete: [Record<never, never>, Losses];
   /** Drop the partitions that no longer belong to this node. Sent by the store's own timer. */
   tidy: [Record<never, never>, void];
-  /** Mark a refilled partition as complete. Ignored if it lost data during the refill. Sent only by this node. */
+  /** Mark a refilled partition as complete. Ignored if it lost data during the refill. Never sent to a peer. */
   refilled: [Loss, void];
   /**
    * Refuse client writes if `raised` is true, else accept them again. With `ifEmpty`, a store that holds data ignores
-   * this message. Returns whether the store holds data. Sent only by this node.
+   * this message. Returns whether the store holds data. Never sent to a peer.
    */
   fence: [{ raised: boolean; ifEmpty: boolean }, { holdsData: boolean }];
   /**
    * Copy the store to a directory (`Engine.copyTo`). `copied` resolves when the copy is finished. Its result describes
-   * the engine at the start of the copy. Sent only by this node.
+   * the engine at the start of the copy. Never sent to a peer.
    */
   copyStore: [
     { directory: string; onProgress: (fraction: number) => void },
     { copied: Promise<EngineStats> },
   ];
-  /** Read one page of a partition and return its expired keys; null if no partition has any. Sent only by this node. */
+  /** Read one page of a partition and return its expired keys; null if no partition has any. Never sent to a peer. */
   expired: [{ nowMs: number }, ExpiryStep | null];
   describe: [Record<never, never>, ReplicaStoreStatus];
 };

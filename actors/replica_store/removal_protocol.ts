@@ -20,7 +20,7 @@ export const REMOVAL_MESSAGES = {
       hashes: list(nullable(FIELD.hash), PAGE_ENTRIES),
     }),
   },
-  /** Remove tombstones and write history from objects that still have these hashes. Returns how many objects changed. */
+  /** Remove tombstones and write history from objects that still have these hashes. Returns how many changed. */
   remove: {
     body: record({ ...placement, keys: list(record({ key: FIELD.key, hash: FIELD.hash }), PAGE_ENTRIES) }),
     reply: record({ removed: integer(0, PAGE_ENTRIES) }),
@@ -55,10 +55,10 @@ export interface StoreLife {
 
 export type RemovalProtocol = ProtocolOf<typeof REMOVAL_MESSAGES> & {
   life: [Record<never, never>, StoreLife];
-  /** List at most `most` keys from which tombstones or write history can be removed. Sent only by this node. */
+  /** List at most `most` keys from which tombstones or write history can be removed. Never sent to a peer. */
   listRemovable: [{ most: number }, RemovableKeys];
-  /** Rewrite the damaged files of the store. Sent only by this node. */
+  /** Rewrite the damaged files of the store. Never sent to a peer. */
   mend: [Record<never, never>, void];
-  /** For a possibly outdated partition: drop and refetch it if `isRebuilt`, else keep it. Sent only by this node. */
+  /** For a possibly outdated partition: drop and refetch it if `isRebuilt`, else keep it. Never sent to a peer. */
   resolve: [{ partition: number; isRebuilt: boolean }, void];
 };

@@ -436,7 +436,7 @@ Deno.test("replica store: while the disk cannot be read, no key expires, and a w
   await stage.stop();
 });
 
-Deno.test("replica store: no key expires in a copy that may be outdated (1801300491)", async () => {
+Deno.test("replica store: no key expires in a copy that may be outdated (simulator seed 1801300491)", async () => {
   const held = [{ partition: 0, key: KEY, record: objectWith(1, 5_000) }];
   for (const suspects of [[], [0]]) {
     const stage = await storeStage({ others: ["cd".repeat(16)], held, suspects });

@@ -77,7 +77,7 @@ Deno.test("trees: if a partition could not be dropped, its hash tree is built ag
   assertEquals([trees.root(LEFT), trees.describe().wrong], [before, 0]);
 });
 
-Deno.test("trees: a hash tree stays correct if a faulty read misses a record, and the record is replaced later (989001934)", async () => {
+Deno.test("trees: a hash tree stays correct if a faulty read misses a record, and the record is replaced later (simulator seed 989001934)", async () => {
   const { engine } = await twoPartitions();
   const [lost, other] = ["key", "other"].map(encodeUtf8) as [Uint8Array, Uint8Array];
   void engine.write([{ partition: LEFT, key: other, record: objectOf(1, 2) }]);

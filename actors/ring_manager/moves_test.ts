@@ -235,7 +235,7 @@ Deno.test("ring change: cancelling a join before any partition has moved restore
   assert(!late.ok && late.code === "too-late");
 });
 
-Deno.test("ring change: before a partition loses a replica for good, all remaining owners must sync it (20068)", () => {
+Deno.test("ring change: before a partition loses a replica for good, all remaining owners must sync it (simulator seed 20068)", () => {
   const three = [2, 3].reduce((ring, i) => {
     const planned = plan(ring, { kind: "join", member: member(i) });
     assert(planned.ok);
@@ -250,7 +250,7 @@ Deno.test("ring change: before a partition loses a replica for good, all remaini
   assertEquals(nextRing(begun, reports(begun, (one) => one !== id(3))), null);
 });
 
-Deno.test("ring change: a change does not wait for a member that is lost during the change (60093)", () => {
+Deno.test("ring change: a change does not wait for a member that is lost during the change (simulator seed 60093)", () => {
   const ring = [2, 3, 4].reduce((before, i) => {
     const planned = plan(before, { kind: "join", member: member(i) });
     assert(planned.ok);

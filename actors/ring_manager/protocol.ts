@@ -27,11 +27,11 @@ export const RING_MANAGER_MESSAGES = {
 
 export type RingManagerProtocol = ProtocolOf<typeof RING_MANAGER_MESSAGES> & {
   current: [Record<never, never>, CurrentRing];
-  /** Send this node's ring to a member that seems to have an older one. Sent only by this node. */
+  /** Send this node's ring to a member that seems to have an older one. Never sent to a peer. */
   sendRing: [{ node: NodeId }, void];
-  /** Replace this node's ring by the ring of the cluster that it joins. Sent only by this node. */
+  /** Replace this node's ring by the ring of the cluster that it joins. Never sent to a peer. */
   install: [{ ring: Uint8Array }, { readonly ok: true } | Refusal];
-  /** Tell the replica store again whether a vote on the ring blocks client writes. Sent only by this node. */
+  /** Tell the replica store again whether a vote on the ring blocks client writes. Never sent to a peer. */
   refence: [Record<never, never>, void];
   /** Check whether a vote has blocked client writes for too long. Sent by the actor's own timer. */
   tick: [Record<never, never>, void];

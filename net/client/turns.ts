@@ -14,7 +14,7 @@ interface Line {
   readonly waiting: Set<{ readonly kind: TurnKind; readonly begin: () => void }>;
 }
 
-/** Decides when a call on a key may begin. */
+/** Keeps the calls on each key in order: a write waits for all earlier calls, a read for earlier writes. */
 export class Turns {
   readonly #lines = new Map<string, Line>();
 

@@ -104,7 +104,7 @@ export class CommandReader {
         if (count === null) return null;
         if (count <= 0) continue; // ignore empty commands, as Redis does
         if (!this.isTrusted && count > STRANGER_ARGUMENTS) {
-          throw new ProtocolError("unauthenticated multibulk length");
+          throw new ProtocolError("an unauthenticated client may not send so many arguments");
         }
         this.#missing = count;
         this.#arguments = [];
@@ -124,7 +124,7 @@ export class CommandReader {
       const sizeBytes = this.#length("too big bulk count string", "invalid bulk length");
       if (sizeBytes === null) return false;
       if (!this.isTrusted && sizeBytes > STRANGER_ARGUMENT_BYTES) {
-        throw new ProtocolError("unauthenticated bulk length");
+        throw new ProtocolError("an unauthenticated client may not send such a long argument");
       }
       if (sizeBytes < 0) throw new ProtocolError("invalid bulk length");
       this.#charge(sizeBytes, "invalid bulk length");

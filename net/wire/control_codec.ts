@@ -65,7 +65,7 @@ export class ControlCodec {
     const { to, kind, from, body } = readMessage(CONTROL, frame);
     const shapes = this.#find(to, kind);
     if (!shapes || (number > 0 && !shapes.reply)) {
-      throw new ShapeError("", `the name of a known message instead of ${to}.${kind}`, `${to}.${kind}`);
+      throw new ShapeError(`${to}.${kind}`, "a kind of message that this node accepts", kind);
     }
     return {
       to: { node: self, actor: to },

@@ -78,7 +78,7 @@ Deno.test("FAULTS 64: if nodes pause for up to 5 s, no member counts as down, an
   assertEquals(failures, []);
 });
 
-Deno.test("FAULTS 64: planted bug: a suspect member counts as down at once, so a paused node is declared down", async () => {
+Deno.test("FAULTS 64: planted bug: a suspect member counts as down at once, and the test detects that a paused node is declared down", async () => {
   class Hasty extends Membership {
     override tick(...now: Parameters<Membership["tick"]>): Round {
       const { sends, changes } = super.tick(...now);
