@@ -79,7 +79,9 @@ export class Health {
     this.#counts = [this.#counts[1], countsOf(coordinator)];
     const { log, environment: { clock } } = this.self.context;
     const failing = verdict.problems.filter(({ severity }) => severity === "failing");
-    if (failing.length > 0 && this.#failingSince === null) {
+    // A node refuses writes for a moment while it joins a cluster. That is not an error.
+    const isJoining = failing.every(({ code }) => code === "not-let-in") && this.self.candidacy.isAsking;
+    if (failing.length > 0 && this.#failingSince === null && !isJoining) {
       this.#failingSince = clock.now() - Math.max(...failing.map(({ forMs }) => forMs));
       log.error("requests fail", { problems: failing.map(({ message }) => message) });
     } else if (failing.length === 0 && this.#failingSince !== null) {

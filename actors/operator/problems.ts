@@ -3,7 +3,7 @@
 import type { Liveness } from "../gossiper/rumour.ts";
 import type { HintTarget } from "../handoff/protocol.ts";
 import type { NodeId } from "../objects/ids.ts";
-import { isStaying } from "../ring_manager/moves.ts";
+import { isGone, isStaying } from "../ring_manager/moves.ts";
 import { effectiveQuorum, type Member, ownersOf, type Ring, underReplicated } from "../ring_manager/ring.ts";
 import { LIMITS } from "../runtime/limits.ts";
 import { addNode, are, counted, follow, nextAddress, replaceAt, resume, run, startAgain } from "./advice.ts";
@@ -149,7 +149,7 @@ function noQuorum(facts: Facts): Finding | null {
   const some = `${lost} of ${ring.partitions} partitions cannot be`;
   const which = lost === ring.partitions ? "no key can be" : some;
   const what = reads.size === 0 ? "written" : writes.size === 0 ? "read" : "read or written";
-  const away = ring.members.filter((member) => !isThere(member));
+  const away = ring.members.filter((member) => !isThere(member) && !isGone(ring, member.id));
   const help = away.map(({ address }) => startAgain(address, address));
   const ownHelp = refusals(facts).flatMap((refusal) => refusal.help);
   return failing("no-quorum", `${which} ${what}: too few replicas can serve`, [...help, ...ownHelp]);
@@ -247,6 +247,14 @@ function members(facts: Facts): Finding[] {
   return ring.members.flatMap(({ id, address }): Finding[] => {
     const way = reachOf(facts, id);
     if (way === "alive") return [];
+    if (isGone(ring, id)) {
+      const message =
+        `the former member at ${address} is being replaced or removed: others copy its partitions`;
+      return [{
+        ...degraded("member-down", message, [facts.isPaused ? resume(own) : follow(own)]),
+        member: address,
+      }];
+    }
     if (way === "unreachable") {
       const message = `${address} is alive, but this node cannot connect to it`;
       const help = [run("health", address, "try it from this machine")];
@@ -288,9 +296,8 @@ function noMajority(facts: Facts): Finding | null {
 
 function changeWaits(facts: Facts): Finding | null {
   const { ring, address: own } = facts;
-  const { change } = ring;
-  if (change === null) return null;
-  const away = ring.members.filter(({ id }) => !change.gone.includes(id) && reachOf(facts, id) !== "alive");
+  if (ring.change === null) return null;
+  const away = ring.members.filter(({ id }) => !isGone(ring, id) && reachOf(facts, id) !== "alive");
   const [first] = away;
   if (first === undefined) return null;
   const message = `a membership change waits for ${away.map(({ address }) => address).join(", ")}`;

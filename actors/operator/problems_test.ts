@@ -67,6 +67,15 @@ Deno.test("problems: if a member is down, the advice covers a short absence, a l
   ]);
 });
 
+Deno.test("problems: while a lost member is replaced, the advice is to wait, and not to start or remove it", () => {
+  const { id } = MEMBERS[2]!;
+  const change = { since: RING.epoch, joining: null, leaving: id, gone: [id], motions: [] };
+  const found = findProblems({ ...WELL, ring: { ...RING, change }, reach: new Map([[id, "down"]]) });
+  const [replaced] = found.filter(({ code }) => code === "member-down");
+  assert(replaced?.message.includes("is being replaced"));
+  assertEquals(replaced?.help.map(({ command }) => command), ["denamo status -p 3001"]);
+});
+
 Deno.test("verdict: it shows how long a problem has lasted, and ignores problems that are normal for a short time", () => {
   const memory = new Memory();
   const down = findProblems({ ...WELL, reach: new Map([[MEMBERS[2]!.id, "down"]]) });

@@ -336,6 +336,18 @@ function merge(tree: HashTree, leaf: readonly HashedKey[]): void {
   tree.change(key, null, hash);
 }
 
+Deno.test("hash tree: if two joined leaves have too many keys together, the joined leaf is divided again", () => {
+  const keys = [...FIRST, ...SECOND, ...THIRD];
+  const tree = new HashTree(true, FEW, keys.length - 1);
+  // The last key of the second leaf comes late, so the tree has no boundary there.
+  for (const { key, hash } of [...keys.filter((one) => one !== SECOND.at(-1)), SECOND.at(-1)!]) {
+    tree.change(key, null, hash);
+  }
+  assertEquals([tree.leaves, tree.isSettled], [3, true]);
+  remove(tree, FIRST.at(-1)!);
+  assertEquals([tree.leaves, tree.isSettled], [2, false]);
+});
+
 Deno.test("hash tree: while a leaf is being divided, the hash of the whole tree stays known", () => {
   const tree = tenLeavesTree();
   for (let time = 0; time < 2; time++) merge(tree, FIRST);

@@ -12,7 +12,8 @@ const HTTP_PORT = 8080;
 export const cluster = command({
   name: "cluster",
   summary: "Start a cluster on this machine to try things on; Ctrl-C stops it",
-  details: "Each node is a process of its own. Without --data their data is removed when they stop.",
+  details: "Each node is a process of its own. Without --data their data is removed when they stop. " +
+    `The nodes also take the first free ports from ${REDIS_PORT} for Redis clients, and from ${HTTP_PORT} for HTTP.`,
   examples: ["cluster", "cluster --nodes 5 --data ./denamo-data"],
   flags: {
     nodes: defaulted(kind.integer(1, 20), 3, "How many nodes", "n"),

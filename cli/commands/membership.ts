@@ -20,7 +20,7 @@ async function memberOf(client: NodeClient, name: string): Promise<string> {
   const found = members.filter(({ id, address }) => address === name || name !== "" && id.startsWith(name));
   if (found.length === 1) return found[0]!.id;
   const known = members.map(({ id, address }) => `${brief(id)} ${address}`).join(", ");
-  const why = found.length === 0 ? "is not a member" : `matches ${found.length} members`;
+  const why = found.length === 0 ? "is not a member" : `matches ${found.length} members, so give an id`;
   throw refusal("not-a-member", `${name || '""'} ${why}; the members are ${known}`);
 }
 

@@ -61,7 +61,9 @@ function facts(status: NodeStatus, paint: Paint): [name: string, text: string][]
     ["failures", failures === "" ? "none" : paint.yellow(failures)],
     [
       "store",
-      `${engine.engine}, ${counted(engine.keys, "key")}, ${size(engine.liveBytes)} live` +
+      `${engine.engine}, ${engine.engine === "lsm" ? "at most " : ""}${counted(engine.keys, "key")}, ${
+        size(engine.liveBytes)
+      } live` +
       (engine.refusing === null ? "" : "  " + paint.red(engine.refusing)) +
       alarm(store.suspects, `${counted(store.suspects, "partition")} to be fetched again`) +
       alarm(store.notWhole, `${counted(store.notWhole, "partition")} incomplete`) +
