@@ -39,7 +39,7 @@ export function buildPackage(output: string): void {
       ...about,
       description: "The client of denamo, a key-value store that goes on taking writes when machines fail",
       type: "module",
-      exports: { types: `./types/${ENTRY.replace(/ts$/, "d.ts")}`, default: "./client.js" },
+      exports: { types: `./types/${ENTRY.replace(/ts$/, "d.ts")}`, default: "./client_mod.js" },
       engines: { node: ">=20" },
       dependencies: { [X509]: imports[X509].replace(/.*@/, "^") },
     });

@@ -125,7 +125,7 @@ export function settingsOf(options: NodeOptions): Settings {
   const { engine = persist ? DEFAULT_ENGINE : "memory", reserveBytes = LIMITS.reserveBytes } = storage;
   if (r > n || w > n) throw new RangeError(`quorum: R = ${r} and W = ${w} must be at most N = ${n}`);
   if (!persist && engine !== "memory") {
-    throw new RangeError(`storage: persist: false needs the engine memory, not ${engine}`);
+    throw new RangeError(`storage: persist: false needs the memory engine, not ${engine}`);
   }
   if (advertise !== undefined && parseAddress(advertise) === null) {
     throw new RangeError(`advertise: ${advertise} is not host:port`);
