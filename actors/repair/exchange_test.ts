@@ -3,7 +3,8 @@ import { HASH_BYTES } from "../objects/hash.ts";
 import { encodeUtf8 } from "../runtime/bytes.ts";
 import { assert, assertEquals } from "../runtime/testing/assert.ts";
 import type { KeyPage } from "../replica_store/tree_protocol.ts";
-import { exchange, type ExchangeOptions, type Outcome, type Side } from "./exchange.ts";
+import { EMPTY_DIGEST, encodeDigest } from "./digest.ts";
+import { exchange, type ExchangeOptions, lacksMost, type Outcome, type Side } from "./exchange.ts";
 import { objectOf, TestSide } from "./testing/side.ts";
 
 const P = 0;
@@ -381,4 +382,15 @@ Deno.test("anti-entropy: if two replicas have different versions of a key, both 
   assert((await meet(mine, theirs)).ok);
   assertEquals(await contents(theirs), await contents(mine));
   assert(theirs.read(P, keyOf(1))!.length > before.length);
+});
+
+Deno.test("refill: a node fetches a whole partition only if it has less than a quarter of the other owner's keys", () => {
+  const digest = (keys: number) => encodeDigest({ ...EMPTY_DIGEST, keys });
+  assertEquals([0, 24, 25, 100].map((keys) => lacksMost([digest(keys), digest(100)])), [
+    true,
+    true,
+    false,
+    false,
+  ]);
+  assertEquals([lacksMost([null, digest(100)]), lacksMost([digest(0), null])], [false, false]);
 });

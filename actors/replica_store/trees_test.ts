@@ -263,3 +263,15 @@ Deno.test("trees: a hash tree is completed despite any number of damaged records
   await settle(trees);
   assertEquals([told.met, (await trees.keys(ALL)).isDamaged], [1, true]);
 });
+
+Deno.test("trees: if a listing finds more keys than the hash tree has counted, the store reads the others later", async () => {
+  const engine = await engineOf({});
+  const { trees, told } = treesOver(engine);
+  for (const key of keysOf(5)) void engine.write([{ partition: LEFT, key, record: OBJECT }]);
+  await trees.keys(ALL); // reads only one key, because the tree is empty
+  assertEquals([trees.root(LEFT), told.wakes], [null, 1]);
+  await settle(trees);
+  const sound = treesOver(engine);
+  await settle(sound.trees);
+  assertEquals(trees.root(LEFT), sound.trees.root(LEFT));
+});
