@@ -45,7 +45,7 @@ interface Held {
   readonly object: StoredObject;
 }
 
-/** What a node's answer says about the key. `silent`: the node failed, so it is unknown whether it has the key. */
+/** The meaning of a node's answer to a read. `silent`: the node failed, so it is unknown whether it has the key. */
 type Finding = Held | "nothing" | "unreadable" | "silent";
 
 const NOBODY: readonly NodeId[] = [];

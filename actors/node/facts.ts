@@ -11,7 +11,7 @@ export interface Version {
   readonly minor: number;
 }
 
-/** What a node tells about itself in a handshake. The other side compares it with its own cluster and settings. */
+/** A node's identity and settings, as sent in a handshake. The other side compares them with its own. */
 export interface Facts extends Introduction {
   readonly address: string;
   readonly cluster: string;
@@ -34,7 +34,7 @@ export interface NodeFacts extends Facts {
    * but the peer's handshake does not list; null if there is none.
    */
   startForgottenBy(theirs: Introduction): ProcessStart | null;
-  /** Whether this id belongs to a former member. Such a node can never be a member again. */
+  /** Whether this id belongs to a former member. A former member can never join again. */
   isRemoved(id: NodeId): boolean;
   /** Whether this id is a member of this node's ring. */
   isMember(id: NodeId): boolean;

@@ -27,7 +27,7 @@ type Change =
   | { readonly kind: "truncate"; readonly sequence: number; readonly sizeBytes: number };
 
 /**
- * What a crash does to a file's unsynced writes. It loses all of them, keeps all of them, keeps only a prefix (`torn`),
+ * A crash affects a file's unsynced writes in one of four ways. It loses all, keeps all, keeps only a prefix (`torn`),
  * or keeps a prefix and random sectors of the later writes (`reordered`).
  */
 export type Fate = "lost" | "kept" | "torn" | "reordered";

@@ -27,7 +27,7 @@ export function scoreIn(argument: Uint8Array, message = "ERR value is not a vali
   return score;
 }
 
-/** What the bounds of a range refer to: positions in the set (`rank`), scores, or member names (`lex`). */
+/** The bounds of a range are positions in the set (`rank`), scores, or member names (`lex`). */
 export type Unit = "rank" | "score" | "lex";
 
 export interface Range {
