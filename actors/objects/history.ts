@@ -6,12 +6,15 @@
  * The history can be removed when no node holds an older copy any more. `actors/repair/collector.ts` explains how the
  * members find that out. A client may still have a context with a removed clock entry. That context stays valid,
  * because the client's next write adds the entry to the object again.
+ *
+ * A busy key is written again while the members find that out. It loses only the history that it had when they began.
  */
 
+import { counterOf } from "./clock.ts";
 import type { ActorId } from "./ids.ts";
 import type { StoredObject } from "./object.ts";
 import { CLOCK_ENTRY_BYTES } from "./layout.ts";
-import { ENTRY_BYTES, NONE } from "./replaced.ts";
+import { ENTRY_BYTES, NONE, without } from "./replaced.ts";
 import { hasTally, shortened, tallyEntries } from "./tally.ts";
 
 /** The fewest old metadata entries for which an object is cleaned up. A cleanup costs a write, so it must pay off. */
@@ -55,6 +58,32 @@ export function withoutHistory(object: StoredObject): StoredObject | null {
   const { clock, siblings: [first, ...others] } = object;
   const siblings = others.length === 0 && hasTally(first!) ? [shortened(first!)] : object.siblings;
   return { clock: clock.filter(({ actor }) => writers.has(actor)), siblings, replaced: NONE };
+}
+
+/** The clock entries that no sibling uses, and the list of replaced writes. */
+export type History = Pick<StoredObject, "clock" | "replaced">;
+
+/** Returns a copy of the object's history. It shares no bytes with the object, so it may be kept for a long time. */
+export function historyOf(object: StoredObject): History {
+  const writers = writersOf(object);
+  return {
+    clock: object.clock.filter(({ actor }) => !writers.has(actor)),
+    replaced: object.replaced.slice(),
+  };
+}
+
+/**
+ * Removes `old`, the history of an earlier state of the object. Whatever was added since then stays, because copies
+ * without it may still exist. Returns `object` itself if nothing is removed.
+ */
+export function withoutOldHistory(object: StoredObject, old: History): StoredObject {
+  const writers = writersOf(object);
+  const clock = object.clock.filter(({ actor, counter }) =>
+    counter > counterOf(old.clock, actor) || writers.has(actor)
+  );
+  const replaced = without(object.replaced, old.replaced);
+  const isSame = replaced === object.replaced && clock.length === object.clock.length;
+  return isSame ? object : { ...object, clock, replaced };
 }
 
 /** The ids of the actors that wrote the object's current versions (its siblings). */

@@ -1,7 +1,8 @@
 import { crc32c } from "../runtime/crc32c.ts";
 import { assert, assertEquals } from "../runtime/testing/assert.ts";
-import { hasLongHistory, isDeleted, withoutHistory } from "./history.ts";
+import { hasLongHistory, historyOf, isDeleted, withoutHistory, withoutOldHistory } from "./history.ts";
 import { createVersion, type StoredObject } from "./object.ts";
+import { NONE, withWrites } from "./replaced.ts";
 
 /** Write a key `times` times through different nodes. With `sizeBytes` null, the last write is a delete. */
 function writtenBy(times: number, sizeBytes: number | null): StoredObject {
@@ -59,4 +60,35 @@ Deno.test("history: withoutHistory() keeps the siblings, and removes everything 
   });
   const deleted = writtenBy(3, null);
   assertEquals([isDeleted(object), isDeleted(deleted), withoutHistory(deleted)], [false, true, null]);
+});
+
+const id = (n: number) => `${n}`.padStart(32, "0");
+
+Deno.test("history: an object that has changed loses only the history that it had before", () => {
+  const old = historyOf(writtenBy(3, 10));
+  const object = writtenBy(5, 10);
+  const left = withoutOldHistory(object, old);
+  assertEquals(left, {
+    clock: [3, 4, 5].map((n) => ({ actor: id(n), counter: 1 })),
+    siblings: object.siblings,
+    replaced: withWrites(NONE, [3, 4].map((n) => ({ requestId: id(n), wallMs: n }))),
+  });
+  assert(withoutOldHistory(left, old) === left);
+  assertEquals(withoutOldHistory(object, { ...old, clock: [] }), { ...left, clock: object.clock });
+  assertEquals(withoutOldHistory(object, { ...old, replaced: NONE }), { ...left, replaced: object.replaced });
+});
+
+Deno.test("history: an old clock entry stays if its actor has written again, or if a sibling still needs it", () => {
+  const object = writtenBy(3, 10);
+  const [first, ...others] = object.clock;
+  const raised = { ...object, clock: [{ ...first!, counter: 2 }, ...others] };
+  const { clock } = withoutOldHistory(raised, { clock: object.clock, replaced: NONE });
+  assertEquals(clock, [{ actor: id(1), counter: 2 }, { actor: id(3), counter: 1 }]);
+});
+
+Deno.test("history: a newly replaced write stays in the list, even if it is older than the entries that are removed", () => {
+  const listOf = (...times: number[]) =>
+    withWrites(NONE, times.map((n) => ({ requestId: id(n), wallMs: n })));
+  const object = { ...writtenBy(1, 10), replaced: listOf(1, 2, 3, 4) };
+  assertEquals(withoutOldHistory(object, { clock: [], replaced: listOf(2, 4) }).replaced, listOf(1, 3));
 });

@@ -111,6 +111,17 @@ function holds(list: Replaced, entry: Replaced): boolean {
   return false;
 }
 
+/** Returns the entries of `list` that are not in `gone`. Returns `list` itself if it loses none. */
+export function without(list: Replaced, gone: Replaced): Replaced {
+  const kept = slab.take(list.length);
+  let size = 0;
+  for (let at = 0; at < list.length; at += ENTRY_BYTES) {
+    const entry = list.subarray(at, at + ENTRY_BYTES);
+    if (!holds(gone, entry)) size = putBytes(kept, size, entry);
+  }
+  return size === list.length ? list : kept.subarray(0, size);
+}
+
 /** Whether the write with this id is in the list of replaced writes. */
 export function has(list: Replaced, requestId: RequestId): boolean {
   if (list.length === 0) return false;

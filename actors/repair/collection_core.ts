@@ -84,11 +84,16 @@ export const COLLECTOR_CORE = {
       return report === undefined || !report.isWell || report.ring !== ring.epoch;
     }),
 
-  /** The keys whose objects have the same hash on the disks of all owners. Empty if an owner did not answer. */
+  /**
+   * The keys whose objects have the same hash on the disks of all owners, with the histories that the first owner has
+   * reported. Empty if an owner did not answer.
+   */
   agreed: (keys: readonly Uint8Array[], owners: readonly Hashes[]): RemovableKey[] =>
     keys.flatMap((key, at) => {
       const [first, ...others] = owners.map(({ ok, hashes }) => ok ? hashes[at] ?? null : null);
       if (first === undefined || first === null) return [];
-      return others.every((hash) => hash !== null && equalBytes(hash, first)) ? [{ key, hash: first }] : [];
+      if (!others.every((hash) => hash !== null && equalBytes(hash, first))) return [];
+      const history = owners[0]!.histories?.[at];
+      return [{ key, hash: first, ...(history && { history }) }];
     }),
 };

@@ -31,8 +31,8 @@
  * collected, until it returns or is removed (FAULTS 61).
  *
  * Objects with a value contain old clock entries and ids of replaced requests, which are needed only while older copies
- * exist (`objects/history.ts`). The same rounds remove them, and the value stays. `refiller.ts` handles old copies in a
- * restored directory or a damaged store.
+ * exist (`objects/history.ts`). The same rounds remove them, and the value stays. A key that has changed since step 1
+ * loses those that it had then. `refiller.ts` handles old copies in a restored directory or a damaged store.
  */
 
 import type { HintStoreProtocol } from "../handoff/protocol.ts";
@@ -184,8 +184,9 @@ class Collector {
 
   async #agreed(ring: Ring, partition: number, keys: readonly Uint8Array[]): Promise<RemovableKey[]> {
     const asked = { partition, epoch: ring.epoch, keys };
-    const hashesOf = ({ id }: Member) =>
-      storeOf(this.context, id).ask("hashes", asked, ASK).catch((): Hashes => NO_HASHES);
+    const hashesOf = ({ id }: Member, position: number) =>
+      storeOf(this.context, id).ask("hashes", { ...asked, withHistories: position === 0 }, ASK)
+        .catch((): Hashes => NO_HASHES);
     const owners = await Promise.all(preferenceList(ring, partition).map(hashesOf));
     return this.options.core.agreed(keys, owners);
   }

@@ -5,7 +5,7 @@ import type { ConflictPolicy } from "../objects/conflicts.ts";
 import { decodeSeen } from "../objects/context.ts";
 import { newActorId } from "../objects/dots.ts";
 import { objectHash } from "../objects/hash.ts";
-import { hasLongHistory, withoutHistory } from "../objects/history.ts";
+import { hasLongHistory, withoutHistory, withoutOldHistory } from "../objects/history.ts";
 import type { EncodedObject, NodeId } from "../objects/ids.ts";
 import { merge } from "../objects/merge.ts";
 import { createVersion, type StoredObject, verifyValues } from "../objects/object.ts";
@@ -28,6 +28,7 @@ export const REPLICA_STORE_CORE = {
   isStale,
   hasLongHistory: (object: StoredObject): boolean => hasLongHistory(object),
   withoutHistory,
+  withoutOldHistory,
   isSimple: (record: EncodedObject): boolean => isSimple(record),
 };
 

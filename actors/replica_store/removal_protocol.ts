@@ -4,25 +4,52 @@
  */
 
 import { FIELD, PAGE_ENTRIES, placement } from "./protocol.ts";
-import { flag, integer, list, nullable, type ProtocolOf, record, type Shaped } from "../runtime/shape.ts";
+import { ENTRY_BYTES } from "../objects/replaced.ts";
+import { LIMITS } from "../runtime/limits.ts";
+import {
+  bytes,
+  flag,
+  hexId,
+  integer,
+  list,
+  nullable,
+  optional,
+  type ProtocolOf,
+  record,
+  type Shaped,
+} from "../runtime/shape.ts";
 
 /** The keys from which tombstones or write history can be removed, by partition. */
 export type RemovableKeys = readonly { readonly partition: number; readonly keys: readonly Uint8Array[] }[];
 
+/** See `History` in `objects/history.ts`. */
+const history = record({
+  clock: list(record({ actor: hexId(16), counter: integer(1) }), LIMITS.clockEntries),
+  replaced: bytes(LIMITS.replacedRequests * ENTRY_BYTES),
+});
+
 export const REMOVAL_MESSAGES = {
   /** Return the hashes of the objects under these keys, once the objects are durable. */
   hashes: {
-    body: record({ ...placement, keys: FIELD.keys }),
+    body: record({ ...placement, keys: FIELD.keys, withHistories: optional(flag) }),
     reply: record({
       /** False if this replica cannot take part in the garbage collection of this partition's tombstones now. */
       ok: flag,
       /** One object hash for each requested key; null if the object has no tombstones or write history to remove. */
       hashes: list(nullable(FIELD.hash), PAGE_ENTRIES),
+      /** With `withHistories`: the history of each object that has a hash. Null if it would make the reply too large. */
+      histories: optional(list(nullable(history), PAGE_ENTRIES)),
     }),
   },
-  /** Remove tombstones and write history from objects that still have these hashes. Returns how many changed. */
+  /**
+   * Remove tombstones and write history from objects that still have these hashes. An object that has changed since
+   * loses only `history`. Returns how many objects lost something.
+   */
   remove: {
-    body: record({ ...placement, keys: list(record({ key: FIELD.key, hash: FIELD.hash }), PAGE_ENTRIES) }),
+    body: record({
+      ...placement,
+      keys: list(record({ key: FIELD.key, hash: FIELD.hash, history: optional(history) }), PAGE_ENTRIES),
+    }),
     reply: record({ removed: integer(0, PAGE_ENTRIES) }),
   },
   /** Report how reliable the data of the store is. */

@@ -6,7 +6,7 @@
 
 import { encodeObject } from "../objects/codec.ts";
 import { encodeHash } from "../objects/hash.ts";
-import { isDeleted } from "../objects/history.ts";
+import { type History, historyOf, isDeleted } from "../objects/history.ts";
 import type { EncodedObject } from "../objects/ids.ts";
 import type { StoredObject } from "../objects/object.ts";
 import { equalBytes } from "../runtime/bytes.ts";
@@ -17,9 +17,13 @@ import { PAGE_ENTRIES, type Placement } from "./protocol.ts";
 import { type Hashes, NO_HASHES, type RemovableKeys, type Removal } from "./removal_protocol.ts";
 import type { Records } from "./records.ts";
 import type { Trees } from "./trees.ts";
+import { ENTRY_BYTES } from "../objects/replaced.ts";
 
 export interface RemoverParts {
-  readonly core: Pick<ReplicaStoreCore, "objectHash" | "hasLongHistory" | "withoutHistory">;
+  readonly core: Pick<
+    ReplicaStoreCore,
+    "objectHash" | "hasLongHistory" | "withoutHistory" | "withoutOldHistory"
+  >;
   readonly objects: Records;
   readonly index: Pick<KeyIndex, "tombstones" | "histories"> & {
     readonly trees: Pick<Trees, "onCommit" | "doubt">;
@@ -28,11 +32,12 @@ export interface RemoverParts {
 }
 
 /** A record with tombstones or write history that can be removed. If it is damaged, `object` and `hash` are null. */
-interface Found {
-  readonly record: EncodedObject;
-  readonly object: StoredObject | null;
-  readonly hash: Uint8Array | null;
-}
+type Found =
+  | { readonly record: EncodedObject; readonly object: StoredObject; readonly hash: Uint8Array }
+  | { readonly record: EncodedObject; readonly object: null; readonly hash: null };
+
+/** The most entries of all histories in one message. They take about 1 MiB. */
+const HISTORY_ENTRIES = 32_768;
 
 export class Remover {
   constructor(readonly parts: RemoverParts) {}
@@ -54,32 +59,44 @@ export class Remover {
    * Returns the hashes of the objects under these keys, as soon as the objects are durable. Only objects that can be
    * cleaned up get a hash: deleted objects, and objects with a long write history. The other keys get null.
    */
-  async hashes(placement: Placement, keys: readonly Uint8Array[]): Promise<Hashes> {
+  async hashes(placement: Placement, keys: readonly Uint8Array[], withHistories = false): Promise<Hashes> {
     const { objects, partitions } = this.parts;
     if (!partitions.isSound(placement) || objects.isClosed) return NO_HASHES;
     const hashes: (Uint8Array | null)[] = [];
+    const histories: (History | null)[] = [];
+    let room = withHistories ? HISTORY_ENTRIES : 0;
     for (const key of keys) {
       const found = this.#find(placement.partition, key);
       if (found?.object === null) await partitions.onDamaged(placement.partition);
       hashes.push(found?.hash ?? null);
+      const history = room > 0 && found?.object ? historyOf(found.object) : null;
+      if (history !== null) room -= history.clock.length + history.replaced.length / ENTRY_BYTES;
+      histories.push(history);
     }
     try {
       await objects.engine.sync();
     } catch {
       return NO_HASHES;
     }
-    return partitions.isSound(placement) ? { ok: true, hashes } : NO_HASHES;
+    return partitions.isSound(placement)
+      ? { ok: true, hashes, ...(withHistories && { histories }) }
+      : NO_HASHES;
   }
 
-  /** Removes tombstones and write history from objects that still have the given hashes. Returns how many changed. */
+  /** Removes tombstones and write history: see the message `remove`. Returns how many objects lost something. */
   async remove({ partition, epoch, keys }: Removal): Promise<{ removed: number }> {
     const { core, objects, index: { trees, tombstones, histories }, partitions } = this.parts;
     if (!partitions.isSound({ partition, epoch })) return { removed: 0 };
     const gone: { key: Uint8Array; found: Found; left: StoredObject | null }[] = [];
-    for (const { key, hash } of keys) {
+    for (const { key, hash, history } of keys) {
       const found = this.#find(partition, key);
-      if (found === null || found.hash !== null && !equalBytes(found.hash, hash)) continue;
-      gone.push({ key, found, left: found.object && core.withoutHistory(found.object) });
+      if (found === null) continue;
+      if (found.object === null || equalBytes(found.hash, hash)) {
+        gone.push({ key, found, left: found.object && core.withoutHistory(found.object) });
+      } else if (history !== undefined) {
+        const left = core.withoutOldHistory(found.object, history);
+        if (left !== found.object) gone.push({ key, found, left });
+      }
     }
     // Damaged records are removed too. Before that, mark the partition as incomplete, so that the store fetches the
     // lost objects from other replicas.

@@ -173,3 +173,28 @@ Deno.test("tombstone remover: a damaged record is removed only after its loss ha
     assertEquals(told, isRemembered ? ["doubted a"] : []);
   }
 });
+
+Deno.test("tombstone remover: a key that was written after the owners agreed loses the history that it had then", async () => {
+  const { remover, engine } = await open({ a: encodeObject(overwritten(17)) });
+  const key = encodeUtf8("a");
+  const { hashes, histories } = await remover.hashes(HERE, [key], true);
+  await engine.write([{ partition: 0, key, record: encodeObject(overwritten(30)) }]);
+  const agreed = { key, hash: hashes[0]! };
+  assertEquals(
+    await remover.remove({ ...HERE, keys: [agreed] }),
+    { removed: 0 },
+    "an older release sends no history",
+  );
+  const asked = { ...HERE, keys: [{ ...agreed, history: histories![0]! }] };
+  assertEquals(await remover.remove(asked), { removed: 1 });
+  const left = decodeObject(engine.get(0, key) as EncodedObject);
+  assertEquals([left.siblings, left.clock.length], [overwritten(30).siblings, 14]);
+  assertEquals(await remover.remove(asked), { removed: 0 });
+});
+
+Deno.test("tombstone remover: it leaves out histories when the reply becomes large, but no hashes", async () => {
+  const { remover } = await open({ a: encodeObject(overwritten(65)) });
+  const { hashes, histories } = await remover.hashes(HERE, Array(300).fill(encodeUtf8("a")), true);
+  // Each history has 64 clock entries and 64 replaced writes.
+  assertEquals([hashes.includes(null), histories!.indexOf(null)], [false, 32_768 / 128]);
+});

@@ -162,7 +162,7 @@ class ReplicaStore {
     return {
       life: () => partitions.describeLife(),
       listRemovable: ({ most }) => this.#remover.list(most),
-      hashes: ({ keys, ...placement }) => this.#remover.hashes(placement, keys),
+      hashes: ({ keys, withHistories, ...placement }) => this.#remover.hashes(placement, keys, withHistories),
       remove: async (body) => {
         const removed = await this.#remover.remove(body);
         this.#index.surveyExhausted();

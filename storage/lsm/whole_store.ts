@@ -37,7 +37,6 @@ async function fill(tree: Tree, directory: string, onProgress: OnProgress): Prom
     for (const { number } of version.tables()) {
       disk.link(tablePath(options.directory, number), tablePath(directory, number));
     }
-    await disk.syncDirectory(directory);
     const manifest = await openManifest({ ...options, directory }, () => {}, () => version.asWhole(1));
     await manifest.journal.close();
   });

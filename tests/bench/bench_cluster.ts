@@ -75,7 +75,9 @@ export class BenchCluster implements AsyncDisposable {
       );
     }
     const streams = new Streams(new RealClock(), perSecond);
-    for (const send of senders) streams.add(send);
+    // With a rate, a request is sent when it is due, even if its connection still waits for earlier answers.
+    const depth = perSecond === undefined ? 1 : 16;
+    for (let i = 0; i < depth; i++) for (const send of senders) streams.add(send);
     return streams;
   }
 

@@ -8,6 +8,7 @@ import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testi
 import type { Client } from "../../../net/client/client.ts";
 import type { NodeCores } from "../../../net/node.ts";
 import { machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
+import { withoutHistory } from "../../../actors/objects/history.ts";
 
 /** Rounds of collection begin often and wait only 2 s for requests, because these tests make no slow requests. */
 const SOON: NodeCores = { collector: { everyMs: 500, waitMs: 2_000 } };
@@ -220,3 +221,58 @@ Deno.test("after tombstones were collected, every node accepts writes immediatel
       assertEquals((await other.admin("status", {})).collection.isSure, true);
     }
   }));
+
+/** The size of the largest version vector of a key at any replica. */
+async function clockEntries(one: Client, key: string): Promise<number> {
+  const { replicas } = await one.admin("explain", { key: encodeUtf8(key), timeoutMs: 1_000 });
+  return Math.max(...replicas.map(({ version }) => version.length));
+}
+
+Deno.test("FAULTS 75: the version vector of a key is shortened even if the key is written all the time", () =>
+  onStage({ nodes: NODES, cores: SOON }, async (stage) => {
+    await using one = await client(stage, 0);
+    for (const index of [1, 2]) {
+      await using other = await client(stage, index);
+      await other.set("k", `first at ${index}`, { w: 3 });
+    }
+    let writes = 0;
+    await stage.until(async () => {
+      await one.set("k", `write ${++writes}`, { w: 3 });
+      return await clockEntries(one, "k") === 1;
+    });
+    assertEquals((await one.get("k", { r: 3 })).texts(), [`write ${writes}`]);
+  }));
+
+/** A key is overwritten during a round of collection, and one owner misses the write. Returns the values afterwards. */
+async function afterMissedWrite(replicaStore: NodeCores["replicaStore"] = {}): Promise<string[]> {
+  const collector = { everyMs: 500, waitMs: 15_000 };
+  const cores = { collector, replicaStore, antiEntropy: { partnersOf: () => [] } };
+  let values: string[] = [];
+  await onStage({ nodes: NODES, cores, node: { quorum: { sloppy: false } } }, async (stage) => {
+    const { world, until } = stage;
+    await using one = await client(stage, 0);
+    await using other = await client(stage, 1);
+    const status = () => one.admin("status", {});
+    for (let n = 0; n < 20; n++) await other.set("k", "old", { w: 3 });
+    await until(async () => (await status()).collection.announced > 0);
+    world.network.partition([machine(2)], [machine(0), machine(1)]);
+    await stage.sleep(11_000); // by then the connections are closed, so the write is not delivered late
+    await one.set("k", "new");
+    world.network.heal();
+    await until(async () => (await status()).collection.sealed > 0);
+    await stage.sleep(1_000);
+    values = (await one.get("k", { r: 3 })).texts().sort();
+  });
+  return values;
+}
+
+Deno.test("a key that is overwritten during a collection keeps the history of that write, so the old value stays away", async () => {
+  assertEquals(await afterMissedWrite(), ["new"]);
+});
+
+Deno.test("planted bug is caught: a key that is overwritten during a collection loses all of its history", async () => {
+  assertEquals(await afterMissedWrite({ withoutOldHistory: (object) => withoutHistory(object)! }), [
+    "new",
+    "old",
+  ]);
+});
