@@ -8,6 +8,7 @@ import { LONG } from "./history.ts";
 import { merge } from "./merge.ts";
 import { createVersion, type StoredObject, verifyValues } from "./object.ts";
 import { counterIn, isSimple, replaces } from "./simple.ts";
+import { NONE, withWrites } from "./replaced.ts";
 
 const ACTORS = ["a1", "b2", "c3"].map((byte) => byte.repeat(16));
 
@@ -92,4 +93,30 @@ Deno.test("simple objects: damaged bytes that cannot be decoded never count as a
     }),
     { numRuns: 500 },
   );
+});
+
+Deno.test("simple objects: an object does not replace an older one whose list has a write that its own list lacks", () => {
+  const write = (local: StoredObject | null, counter: number) => {
+    const requestId = `${counter}`.padStart(32, "0");
+    const value = Uint8Array.of(counter);
+    const dot = { actor: ACTORS[0]!, counter };
+    const context = local?.clock ?? [];
+    const outcome = createVersion(local, {
+      context,
+      value,
+      crc32c: crc32c(value),
+      requestId,
+      wallMs: counter,
+      dot,
+    });
+    assert(outcome.ok);
+    return outcome.object;
+  };
+  const older = write(write(null, 1), 2);
+  const newer = encodeObject(write(older, 3));
+  const replaced = withWrites(NONE, [{ requestId: "ee".repeat(16), wallMs: 1 }]);
+  assertEquals([older, { ...older, replaced }].map((one) => replaces(newer, encodeObject(one))), [
+    true,
+    false,
+  ]);
 });

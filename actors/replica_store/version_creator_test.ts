@@ -99,7 +99,7 @@ async function createAt(
 }
 
 Deno.test("version creator: every refusal of a write has its error code, and nothing is written", async () => {
-  const own = encodeContext({ clock: [{ actor: "ab".repeat(16), counter: 1 }] }, KEY, CLUSTER);
+  const neverIssued = { actor: "ab".repeat(16), counter: 1 };
   const refusals: [
     code: string,
     write: Partial<VersionRequest>,
@@ -112,7 +112,10 @@ Deno.test("version creator: every refusal of a write has its error code, and not
     ["ring-changing", {}, { isFenced: () => true }],
     ["unavailable", {}, { isBarred: () => true }],
     ["bad-context", { context: encodeUtf8("no context") }],
-    ["bad-context", { context: own }, {}, ["future dot"]],
+    ["bad-context", { context: encodeContext({ clock: [neverIssued] }, KEY, CLUSTER) }, {}, ["future dot"]],
+    ["bad-context", { context: encodeContext({ clock: [], own: neverIssued }, KEY, CLUSTER) }, {}, [
+      "future dot",
+    ]],
     ["unavailable", { ttlMs: 5 }, { wallMs: () => null }],
     ["overloaded", {}, { refusal: "overloaded" }],
   ];

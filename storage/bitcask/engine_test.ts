@@ -26,6 +26,7 @@ import {
   shown,
   smallStore,
 } from "./testing/small_store.ts";
+import { withMethod } from "../testing/with_method.ts";
 
 const COPY = "backups/copy";
 
@@ -379,4 +380,51 @@ Deno.test("bitcask: the segment and the hint file in FORMAT.md are read as docum
     // Closing the store writes the same hint file.
     assertEquals(fileOf(world, path(1, ".hint")), formatExample("hint"));
   }
+});
+
+Deno.test("FAULTS 40: a hint file that is misread once is read again, and is not reported as damaged", async () => {
+  const world = await smallStore();
+  const { disk } = world.place();
+  const misreading = withMethod(disk, "open", (path, options) => {
+    const file = disk.open(path, options);
+    let reads = 0;
+    return !path.endsWith(".hint") ? file : withMethod(file, "read", (into, position) => {
+      const length = file.read(into, position);
+      if (reads++ === 0) into[length - 1]! ^= 1;
+      return length;
+    });
+  });
+  const engine = await open(world, { disk: misreading });
+  assertEquals(engine.damageAtOpen, []);
+  await world.settle(engine.close());
+});
+
+Deno.test("FAULTS 40: a segment in which a read found damage gets no hint file, so that the next start checks it", async () => {
+  const world = simulatedWorld(1);
+  const engine = await open(world);
+  await world.settle(put(engine, 1, 1));
+  await world.runFor(1_000);
+  world.faults.bitFlipRate = 1;
+  assertEquals(await shown(engine, 1), "corrupt");
+  world.faults.bitFlipRate = 0;
+  await world.settle(engine.close());
+  assertEquals(names(world).filter((name) => name.includes(".hint")), []);
+});
+
+Deno.test("bitcask: other work runs while the hint file of a large segment is written", async () => {
+  const world = simulatedWorld(1);
+  const engine = await open(world, { segmentBytes: 1 << 24 });
+  for (let n = 0; n < 40; n++) engine.write([{ partition: 0, key: key(n), record: new Uint8Array(100_000) }]);
+  await world.settle(engine.sync());
+  const { clock } = world.place();
+  let turns = 0;
+  let isWaiting = false;
+  world.disk.beforeEach = (operation) => {
+    if (operation !== "read" || isWaiting) return;
+    isWaiting = true;
+    turns++;
+    clock.after(0, () => isWaiting = false);
+  };
+  await world.settle(engine.close());
+  assert(turns >= 3, `the segment was read in ${turns} turns of the event loop`);
 });

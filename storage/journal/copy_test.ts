@@ -129,3 +129,17 @@ Deno.test("FAULTS 40: copying a damaged journal fails and leaves no copy", async
   assertEquals([error.code, disk.exists(COPY)], ["corrupt", false]);
   await world.settle(journal.close());
 });
+
+Deno.test("copy of a journal: a large segment is written in pieces, so that it is never in memory as a whole", async () => {
+  const world = simulatedWorld(1);
+  const journal = await world.settle(openJournal({ ...world.place(), sync: "always" }, () => true));
+  for (const n of upTo(1_000)) journal.append(1, [new Uint8Array(8_000).fill(n)]);
+  await world.settle(journal.sync());
+  const sizes = new Set<number>();
+  world.disk.beforeEach = (operation, path) => {
+    if (operation === "read" && !path.startsWith(COPY)) sizes.add(world.usedBytes());
+  };
+  await world.settle(journal.copyTo(COPY));
+  assert(sizes.size >= 3, "the copy grows while the original is read");
+  await world.settle(journal.close());
+});

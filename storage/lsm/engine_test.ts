@@ -920,3 +920,22 @@ Deno.test("FAULTS 67: closing an engine with a large memtable while no file desc
   assertEquals(again.get(0, key(7)), record(7));
   await world.settle(again.close());
 });
+
+Deno.test("lsm: a store whose manifest lacks its last compaction is refused, so that the new tables are not deleted", async () => {
+  const world = simulatedWorld(1);
+  const options = { level0Tables: 100, level0MaxTables: 200, manifestBytes: 1 << 20 };
+  await made(world, options);
+  const isManifest = ([path]: readonly [string, unknown]) => path.startsWith(`${DIRECTORY}/manifest/`);
+  const older = [...world.disk.snapshot()].filter(isManifest);
+  const log = [...world.disk.snapshot()].filter(([path]) => path.startsWith(`${DIRECTORY}/wal/`));
+  const engine = await open(world, options);
+  await world.settle(engine.compact());
+  await world.settle(engine.close());
+  world.kill();
+  world.disk.restore(
+    new Map([...[...world.disk.snapshot()].filter((file) => !isManifest(file)), ...older, ...log]),
+  );
+  const tables = names(world, ".sst");
+  await assertRejects(() => open(world, options), EngineError, "tables, or a part of its manifest");
+  assertEquals(names(world, ".sst"), tables);
+});

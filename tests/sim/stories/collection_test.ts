@@ -245,8 +245,8 @@ Deno.test("FAULTS 75: the version vector of a key is shortened even if the key i
 
 /** A key is overwritten during a round of collection, and one owner misses the write. Returns the values afterwards. */
 async function afterMissedWrite(replicaStore: NodeCores["replicaStore"] = {}): Promise<string[]> {
-  const collector = { everyMs: 500, waitMs: 15_000 };
-  const cores = { collector, replicaStore, antiEntropy: { partnersOf: () => [] } };
+  const collector = { everyMs: 500, waitMs: 20_000 };
+  const cores = { ...KEPT, collector, replicaStore, antiEntropy: { partnersOf: () => [] } };
   let values: string[] = [];
   await onStage({ nodes: NODES, cores, node: { quorum: { sloppy: false } } }, async (stage) => {
     const { world, until } = stage;
@@ -256,8 +256,8 @@ async function afterMissedWrite(replicaStore: NodeCores["replicaStore"] = {}): P
     for (let n = 0; n < 20; n++) await other.set("k", "old", { w: 3 });
     await until(async () => (await status()).collection.announced > 0);
     world.network.partition([machine(2)], [machine(0), machine(1)]);
-    await stage.sleep(11_000); // by then the connections are closed, so the write is not delivered late
     await one.set("k", "new");
+    await stage.sleep(13_000); // by then the write is not sent again, and the connections that held it are closed
     world.network.heal();
     await until(async () => (await status()).collection.sealed > 0);
     await stage.sleep(1_000);
