@@ -48,6 +48,8 @@ const PURE = new Set([
     "messages",
     "recent",
     "restart_policy",
+    "binary",
+    "protocol_version",
     "byte_reader",
     "byte_writer",
     "shape",

@@ -14,7 +14,7 @@ import type { Handlers, Ref } from "../runtime/messages.ts";
 import { LIMITS } from "../runtime/limits.ts";
 import { NumberMap } from "../runtime/number_map.ts";
 import { Recent } from "../runtime/recent.ts";
-import type { ReadAnswer, WriteAnswer } from "../replica_store/protocol.ts";
+import type { ReadAnswer, WriteAnswer } from "../replica_store/key_requests.ts";
 import type { NodeId, RequestId } from "../objects/ids.ts";
 import { effectiveQuorum, type Quorum, type Ring } from "../ring_manager/ring.ts";
 import type { Collection } from "../replica_store/collection.ts";

@@ -6,7 +6,7 @@
  */
 
 import type { HintFate } from "../handoff/protocol.ts";
-import type { ReplicaWrite, WriteAnswer } from "../replica_store/protocol.ts";
+import type { ReplicaWrite, WriteAnswer } from "../replica_store/key_requests.ts";
 import type { NodeId } from "../objects/ids.ts";
 import type { Nodes } from "./nodes.ts";
 import { Resend } from "./resend.ts";

@@ -1,5 +1,5 @@
 import type { HintFate } from "../handoff/protocol.ts";
-import type { WriteAnswer } from "../replica_store/protocol.ts";
+import type { WriteAnswer } from "../replica_store/key_requests.ts";
 import type { NodeId } from "../objects/ids.ts";
 import { assertEquals } from "../runtime/testing/assert.ts";
 import { DeliveryUnderWay } from "./delivery.ts";

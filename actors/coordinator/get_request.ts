@@ -3,7 +3,7 @@
  * a little longer for the other replicas, and repairs replicas that are stale (Dynamo, sections 4.5 to 4.7).
  */
 
-import type { ReadAnswer } from "../replica_store/protocol.ts";
+import type { ReadAnswer } from "../replica_store/key_requests.ts";
 import type { NodeId } from "../objects/ids.ts";
 import { shownValues } from "../objects/conflicts.ts";
 import { encodeContext } from "../objects/context.ts";

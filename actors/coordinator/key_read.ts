@@ -10,7 +10,7 @@
  * If replicas are away and the read is sloppy, the nodes that may hold hints for these replicas are asked, too.
  */
 
-import type { ReadAnswer, ReplicaRead } from "../replica_store/protocol.ts";
+import type { ReadAnswer, ReplicaRead } from "../replica_store/key_requests.ts";
 import type { NodeId } from "../objects/ids.ts";
 import type { OpenSpan } from "../runtime/tracing.ts";
 import type { Nodes } from "./nodes.ts";

@@ -5,7 +5,7 @@
  */
 
 import { objectOf } from "../repair/testing/side.ts";
-import type { ReadAnswer } from "../replica_store/protocol.ts";
+import type { ReadAnswer } from "../replica_store/key_requests.ts";
 import { assertEquals } from "../runtime/testing/assert.ts";
 import { COORDINATOR_CORE } from "./core.ts";
 import type { Nodes } from "./nodes.ts";

@@ -9,12 +9,8 @@
 
 import type { HintStoreProtocol } from "../handoff/protocol.ts";
 import type { NodeId } from "../objects/ids.ts";
-import type {
-  ReplicaRead,
-  ReplicaStoreProtocol,
-  ReplicaWrite,
-  VersionRequest,
-} from "../replica_store/protocol.ts";
+import type { ReplicaStoreProtocol, VersionRequest } from "../replica_store/protocol.ts";
+import type { ReplicaRead, ReplicaWrite } from "../replica_store/key_requests.ts";
 import type { Ring } from "../ring_manager/ring.ts";
 import type { RingManagerProtocol } from "../ring_manager/protocol.ts";
 import type { ActorContext } from "../runtime/mod.ts";

@@ -4,13 +4,41 @@
 
 import type { Address } from "../runtime/messages.ts";
 import type { Traced } from "../runtime/tracing.ts";
-import type { ReadAnswer, VersionAnswer, WriteAnswer } from "../replica_store/protocol.ts";
-import type { NodeId, RequestId } from "../objects/ids.ts";
+import type { VersionAnswer } from "../replica_store/protocol.ts";
+import type { ReadAnswer, WriteAnswer } from "../replica_store/key_requests.ts";
+import type { NodeId } from "../objects/ids.ts";
 import type { Shown } from "../objects/conflicts.ts";
 import type { Liveness } from "../gossiper/rumour.ts";
 import type { Ring } from "../ring_manager/ring.ts";
 import type { HintFate } from "../handoff/protocol.ts";
 import type { Delivery } from "./delivery.ts";
+import { ADDED } from "../runtime/protocol_version.ts";
+import { isContentType } from "../objects/object.ts";
+import {
+  array,
+  checked,
+  constant,
+  flag,
+  hex,
+  type LaidOut,
+  noneAs,
+  nullable,
+  option,
+  optional,
+  published,
+  rest,
+  sentence,
+  since,
+  sized,
+  struct,
+  text,
+  u16,
+  u32,
+  u64,
+  u8,
+  word,
+} from "../runtime/binary.ts";
+import { LIMITS } from "../runtime/limits.ts";
 
 /** Why a request failed. The network protocol sends a code as its position in this list, so only append to the list. */
 export const FAILURE_CODES = [
@@ -90,65 +118,116 @@ export interface Origin {
   readonly ticket: number;
 }
 
-/** The fields that reads and writes have in common. */
-export interface ClientRequest extends Origin, Traced {
-  readonly key: Uint8Array;
-  /** Whether stand-ins may count in place of replicas that are away. If absent, the node's configuration decides. */
-  readonly sloppy?: boolean | undefined;
+/** A request as the coordinator gets it: the fields that are not in the body of its message. */
+interface Received extends Origin, Traced {
   /** Whether to wait until the deadline for nodes that do not answer. By default, they are given up after a second. */
   readonly patient?: boolean;
   /** The time at which the sender stops waiting, on the local monotonic clock. */
   readonly deadline: number;
 }
 
-export interface GetRequest extends ClientRequest {
-  /** How many replicas must answer; 0 means the configured R. */
-  readonly r: number;
-}
+export type GetRequest = Received & LaidOut<typeof getBody>;
+export type PutBody = LaidOut<typeof putBody>;
+export type PutRequest = Received & PutBody;
+/** The fields that reads and writes have in common. */
+export type ClientRequest = Received & Pick<PutBody, "key" | "sloppy">;
 
-export interface PutRequest extends ClientRequest {
-  /** The value; null to delete the key. */
-  readonly value: Uint8Array | null;
-  /** The CRC-32C of `value`; 0 for a delete. */
-  readonly crc32c: number;
-  /** The context that the client sent; null if it sent none. */
-  readonly context: Uint8Array | null;
+/** Whether stand-ins may count in place of replicas that are away. If absent, the node's configuration decides. */
+const sloppy = option(16, 8);
+
+export const getBody = struct({
+  flags: u8,
+  sloppy,
+  /** How many replicas must answer; 0 means the configured R. */
+  r: u8,
+  key: rest,
+});
+
+/** A media type after its length. An empty text stands for none. */
+const contentType = checked(
+  text(u8),
+  (type) => type === "" || isContentType(type),
+  "a content type that is not valid",
+);
+
+export const putBody = struct({
+  flags: u16,
+  sloppy,
+  /** Whether another coordinator forwarded the write to this node. If so, this node does not forward it again. */
+  forwarded: flag(4),
+  /** Whether the receiver of a forwarded write acts as a stand-in: it creates the version without owning the key. */
+  asStandIn: option(32),
   /**
    * Whether the write replaces every write that was acknowledged before it. To do this, the coordinator asks R replicas
    * for their version vectors, and uses the merged vector as the context. The merged vector is sure to cover all
    * acknowledged writes only if R + W > N and quorums are strict.
    */
-  readonly replace?: boolean | undefined;
+  replace: option(256),
   /**
    * Whether this write was sent to another node before, which did not answer but may have executed it. If true, the
    * coordinator first asks R replicas for the request id, and creates a new version only if none of them has it.
    */
-  readonly again?: boolean;
-  /** How many replicas must acknowledge the write; 0 means the configured W. */
-  readonly w: number;
-  /** The value expires after this many milliseconds. If absent, `expiresMs` decides. */
-  readonly ttlMs?: number | undefined;
-  /** When the value expires, in milliseconds since the Unix epoch. If this and `ttlMs` are absent, it never expires. */
-  readonly expiresMs?: number | undefined;
-  /** The media type of the value, as the client gave it. */
-  readonly contentType?: string | undefined;
-  /**
-   * The time when the key's current value was written. Only set if this write changes the expiry time, or deletes an
-   * expired value. The new version keeps this timestamp, so that a concurrent write of a new value wins over it.
-   */
-  readonly ageMs?: number | undefined;
+  again: option(512),
   /**
    * If true, `value` is a decimal number, and the write adds it to the present value (`actors/objects/tally.ts`). Such
    * a write is made at most once: if its outcome is unknown, no other node is asked to make it.
    */
-  readonly adds?: boolean | undefined;
+  adds: option(1024),
+  /** How many replicas must acknowledge the write; 0 means the configured W. */
+  w: u8,
   /** The id of the write. All retries of a write have the same id. */
-  readonly requestId: RequestId;
-  /** Whether another coordinator forwarded the write to this node. If so, this node does not forward it again. */
-  readonly forwarded: boolean;
-  /** Whether the receiver of a forwarded write acts as a stand-in: it creates the version without owning the key. */
-  readonly asStandIn?: boolean;
-}
+  requestId: hex(16),
+  /** The CRC-32C of `value`; 0 for a delete. */
+  crc32c: u32,
+  /** The value expires after this many milliseconds. If absent, `expiresMs` decides. */
+  ttlMs: optional(
+    64,
+    checked(u64, (ms) => ms >= 1 && ms <= LIMITS.ttlMs, `a time to live that is not 1 to ${LIMITS.ttlMs} ms`),
+  ),
+  /** When the value expires, in milliseconds since the Unix epoch. If this and `ttlMs` are absent, it never expires. */
+  expiresMs: optional(128, u64),
+  /** The media type of the value, as the client gave it. */
+  contentType: since(ADDED.types, optional(2048, contentType), undefined),
+  /**
+   * The time when the key's current value was written. Only set if this write changes the expiry time, or deletes an
+   * expired value. The new version keeps this timestamp, so that a concurrent write of a new value wins over it.
+   */
+  ageMs: since(ADDED.types, optional(4096, u64), undefined),
+  key: sized(u16),
+  /** The context that the client sent; null if it sent none. */
+  context: nullable(2, "follows", sized(u32)),
+  /** The value; null to delete the key. */
+  value: nullable(1, "null", rest),
+});
+
+export const getSuccess = published<GetSuccess>()(struct({
+  ok: constant(true),
+  /** Not sent. Only the Redis port needs it, and that port asks the coordinator of its own node. */
+  goneMs: constant<number | undefined>(undefined),
+  context: sized(u32),
+  values: array(
+    u32,
+    struct({
+      crc32c: u32,
+      writtenMs: u64,
+      expiresMs: noneAs(u64, undefined, Number.MAX_SAFE_INTEGER),
+      contentType: since(ADDED.types, noneAs(contentType, undefined, ""), undefined),
+      value: sized(u32),
+    }),
+  ),
+}));
+
+export const putSuccess = published<PutSuccess>()(struct({ ok: constant(true), context: rest }));
+
+export const failure = published<Failure>()(struct({
+  ok: constant(false),
+  code: word(FAILURE_CODES),
+  flags: u8,
+  definite: flag(1),
+  answered: optional(2, u8),
+  needed: optional(2, u8),
+  message: sentence,
+}));
 
 export type OriginProtocol = {
   answer: [{ ticket: number; outcome: GetOutcome | PutOutcome }, void];

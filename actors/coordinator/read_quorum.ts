@@ -24,7 +24,7 @@ import { equalBytes } from "../runtime/bytes.ts";
 import { type StoredObject, verifyValues } from "../objects/object.ts";
 import { includes, merge } from "../objects/merge.ts";
 import { decodeObject, encodeObject, ObjectFormatError } from "../objects/codec.ts";
-import type { ReadAnswer } from "../replica_store/protocol.ts";
+import type { ReadAnswer } from "../replica_store/key_requests.ts";
 import type { EncodedObject, NodeId } from "../objects/ids.ts";
 
 export interface QuorumOptions {

@@ -7,7 +7,7 @@ import { createVersion, type StoredObject } from "../objects/object.ts";
 import { includes, merge } from "../objects/merge.ts";
 import { decodeObject, encodeObject } from "../objects/codec.ts";
 import { CORE, type Step, steps, stepsWithRetries, World } from "../replica_store/testing/history.ts";
-import type { ReadAnswer } from "../replica_store/protocol.ts";
+import type { ReadAnswer } from "../replica_store/key_requests.ts";
 import { type QuorumOptions, ReadQuorum } from "./read_quorum.ts";
 
 const REPLICAS = ["n0", "n1", "n2", "n3"];

@@ -8,7 +8,7 @@
  */
 
 import type { NodeId } from "../objects/ids.ts";
-import type { ReplicaWrite, WriteAnswer } from "../replica_store/protocol.ts";
+import type { ReplicaWrite, WriteAnswer } from "../replica_store/key_requests.ts";
 import type { OpenSpan } from "../runtime/tracing.ts";
 import type { ReadTerms } from "./key_read.ts";
 import type { Nodes } from "./nodes.ts";

@@ -18,7 +18,7 @@
  * (`actors/ring_manager/moves.ts`).
  */
 
-import type { WriteAnswer } from "../replica_store/protocol.ts";
+import type { WriteAnswer } from "../replica_store/key_requests.ts";
 import type { NodeId } from "../objects/ids.ts";
 import type { Failure, FailureCode } from "./protocol.ts";
 import type { QuorumOptions } from "./read_quorum.ts";

@@ -5,7 +5,7 @@ import { crc32c } from "../runtime/crc32c.ts";
 import { EMPTY_CLOCK } from "../objects/clock.ts";
 import { createVersion } from "../objects/object.ts";
 import { encodeObject } from "../objects/codec.ts";
-import type { WriteAnswer, WriteRefusal } from "../replica_store/protocol.ts";
+import type { WriteAnswer, WriteRefusal } from "../replica_store/key_requests.ts";
 import { type QuorumOptions, ReadQuorum } from "./read_quorum.ts";
 import { WriteQuorum } from "./write_quorum.ts";
 

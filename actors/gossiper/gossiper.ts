@@ -7,7 +7,7 @@ import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
 import type { Handlers } from "../runtime/messages.ts";
 import type { CoordinatorProtocol } from "../coordinator/protocol.ts";
 import type { HandoffProtocol } from "../handoff/protocol.ts";
-import type { ProcessStart } from "../node/starts.ts";
+import type { ProcessStart } from "./facts.ts";
 import type { NodeId } from "../objects/ids.ts";
 import type { Collection } from "../replica_store/collection.ts";
 import type { RingManagerProtocol } from "../ring_manager/protocol.ts";

@@ -11,7 +11,7 @@ import type { ActorSpec } from "../runtime/mod.ts";
 import { assert, assertEquals } from "../runtime/testing/assert.ts";
 import { oneForOne, stage } from "../runtime/testing/stage.ts";
 import { decodeGossip, encodeGossip } from "./gossip_codec.ts";
-import type { ProcessStart } from "../node/starts.ts";
+import type { ProcessStart } from "./facts.ts";
 import { gossiper, GOSSIPER_CORE } from "./gossiper.ts";
 import type { GossiperProtocol } from "./protocol.ts";
 import type { Gossip, Liveness, Rumour } from "./rumour.ts";

@@ -28,7 +28,7 @@
  * alive. So silence is measured in attended time: a long gap between two calls counts as one round.
  */
 
-import type { ProcessStart } from "../node/starts.ts";
+import type { ProcessStart } from "./facts.ts";
 import type { NodeId } from "../objects/ids.ts";
 import type { RingDigest } from "../ring_manager/ring_codec.ts";
 import type { Random } from "../runtime/environment.ts";

@@ -1,7 +1,7 @@
 /** A rumour is a report about one member that nodes pass on by gossip. */
 
-import type { NodeId } from "../objects/ids.ts";
 import type { RingDigest } from "../ring_manager/ring_codec.ts";
+import { array, boolean, checked, hex, type LaidOut, struct, u32, u64, u8, word } from "../runtime/binary.ts";
 
 /** Whether a node can be reached, as the gossiper sees it. */
 export type Liveness = "alive" | "suspect" | "down";
@@ -9,38 +9,42 @@ export type Liveness = "alive" | "suspect" | "down";
 /** The most rumours in one message. */
 export const MOST_RUMOURS = 64;
 
-export interface Rumour {
-  readonly node: NodeId;
+/** The states from best to worst. A message encodes a state as its index in this list. */
+const LIVENESS: readonly Liveness[] = ["alive", "suspect", "down"];
+
+const rumour = struct({
+  node: hex(16),
   /** The start number: it grows each time the member's process starts. */
-  readonly life: number;
-  /** The boot id: 8 random bytes, drawn when the member's process starts, as hex. */
-  readonly boot: string;
+  life: checked(u32, (life) => life > 0, "a start number of 0"),
+  /** The boot id: random, drawn when the member's process starts. */
+  boot: hex(8),
   /** The member itself raises this number to refute a suspicion. */
-  readonly incarnation: number;
+  incarnation: u32,
   /** The member itself raises this number in every gossip round. */
-  readonly heartbeat: number;
-  readonly liveness: Liveness;
-}
+  heartbeat: u64,
+  liveness: word(LIVENESS),
+});
+export type Rumour = LaidOut<typeof rumour>;
 
 /** Whether the ring `theirs` is older than the ring `own`. */
 export function isBehind(theirs: RingDigest, own: RingDigest): boolean {
   return theirs.epoch < own.epoch;
 }
 
-export interface Gossip {
-  readonly digest: RingDigest;
+export const gossip = struct({
   /** Whether this message is an answer. The receiver does not answer it again. */
-  readonly isAnswer: boolean;
+  isAnswer: boolean,
+  /** Identifies the sender's ring. */
+  digest: struct({ epoch: u64, checksum: u32 }),
   /** The first rumour is about the sender itself. */
-  readonly rumours: readonly Rumour[];
-}
-
-const BADNESS: Readonly<Record<Liveness, number>> = { alive: 0, suspect: 1, down: 2 };
+  rumours: array(checked(u8, (count) => count <= MOST_RUMOURS, "too many rumours"), rumour),
+});
+export type Gossip = LaidOut<typeof gossip>;
 
 /** Compares two rumours about the same member: positive if `a` is newer, negative if `b` is newer, 0 if equal. */
 export function compareRumours(a: Rumour, b: Rumour): number {
   if (a.life !== b.life) return a.life - b.life;
   if (a.boot !== b.boot) return a.boot < b.boot ? -1 : 1;
   return a.incarnation - b.incarnation || a.heartbeat - b.heartbeat ||
-    BADNESS[a.liveness] - BADNESS[b.liveness];
+    LIVENESS.indexOf(a.liveness) - LIVENESS.indexOf(b.liveness);
 }

@@ -29,7 +29,7 @@ import { isStale } from "../replica_store/collection.ts";
 import type { Waiter } from "../replica_store/commit_groups.ts";
 import { ObjectStore } from "../replica_store/object_store.ts";
 import type { ReplicaStoreOptions } from "../replica_store/options.ts";
-import type { ReplicaRead, ReplicaRequest, WriteRefusal } from "../replica_store/protocol.ts";
+import type { Keep, ReplicaRead, ReplicaRequest, WriteRefusal } from "../replica_store/key_requests.ts";
 import { VersionCreator } from "../replica_store/version_creator.ts";
 import type { RingManagerProtocol } from "../ring_manager/protocol.ts";
 import type { Ring } from "../ring_manager/ring.ts";
@@ -39,7 +39,7 @@ import type { Handlers } from "../runtime/messages.ts";
 import { encodeHint, type HintRecord } from "./hint_record.ts";
 import { hasRoom } from "./hint_tally.ts";
 import { KeptHints, UNREADABLE } from "./kept_hints.ts";
-import type { HintedVersionRequest, HintStoreProtocol, HintStoreStatus, Keep } from "./protocol.ts";
+import type { HintedVersionRequest, HintStoreProtocol, HintStoreStatus } from "./protocol.ts";
 
 /** The functions that make the hint store's decisions. A test can replace one of them to simulate a bug. */
 export const HINT_STORE_CORE = {

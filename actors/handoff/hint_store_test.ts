@@ -2,7 +2,8 @@ import { type Engine, EngineError } from "../../storage/engine.ts";
 import { openMemoryEngine } from "../../storage/memory/engine.ts";
 import { withChanges } from "../../storage/testing/with_changes.ts";
 import { Collection, type CollectionOptions, NO_EPOCHS } from "../replica_store/collection.ts";
-import type { ReadAnswer, ReplicaRead, VersionAnswer, WriteAnswer } from "../replica_store/protocol.ts";
+import type { VersionAnswer } from "../replica_store/protocol.ts";
+import type { Keep, ReadAnswer, ReplicaRead, WriteAnswer } from "../replica_store/key_requests.ts";
 import type { EncodedObject, NodeId } from "../objects/ids.ts";
 import { decodeObject } from "../objects/codec.ts";
 import { objectOf } from "../repair/testing/side.ts";
@@ -16,7 +17,7 @@ import { oneForOne, stage } from "../runtime/testing/stage.ts";
 import { Simulation } from "../simulated/simulation.ts";
 import { encodeHint } from "./hint_record.ts";
 import { HINT_STORE_CORE, hintStore, type HintStoreOptions } from "./hint_store.ts";
-import type { Hint, HintStoreProtocol, Keep } from "./protocol.ts";
+import type { Hint, HintStoreProtocol } from "./protocol.ts";
 
 const NODE = "ab".repeat(16);
 const AWAY = "cd".repeat(16);
@@ -104,7 +105,10 @@ async function begin(more: Partial<HintStoreOptions> = {}) {
       const answer = read.pop();
       if (answer === undefined || !answer.ok) return answer?.code;
       const held = answer.object === null ? [] : decodeObject(answer.object).siblings;
-      return { texts: held.map(({ value }) => decodeUtf8(value)).sort(), stamp: answer.stamp };
+      return {
+        texts: held.map(({ value }) => decodeUtf8(value)).sort(),
+        stamp: "stamp" in answer ? answer.stamp : undefined,
+      };
     },
     createVersion(requestId: string) {
       const value = encodeUtf8("created here");

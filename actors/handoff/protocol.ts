@@ -1,19 +1,9 @@
 /** The messages of the hint store, which keeps hints, and of the handoff, which delivers them. */
 
-import type {
-  PartitionEntry,
-  ReplicaRead,
-  ReplicaWrite,
-  Stamped,
-  VersionRequest,
-} from "../replica_store/protocol.ts";
+import type { PartitionEntry, Stamped, VersionRequest } from "../replica_store/protocol.ts";
+import type { Keep, ReplicaRead } from "../replica_store/key_requests.ts";
 import type { ActorId, NodeId } from "../objects/ids.ts";
 import { integer, nullable, type ProtocolOf, record, type Shaped } from "../runtime/shape.ts";
-
-/** An object to keep for a replica that is away. If `ticket` is 0, the sender needs no answer. */
-export interface Keep extends ReplicaWrite {
-  readonly target: NodeId;
-}
 
 /** A client's write for which the hint store must create the version, because no owner can be reached. */
 export interface HintedVersionRequest extends VersionRequest {

@@ -7,7 +7,7 @@ import { merge } from "../objects/merge.ts";
 import type { SiblingValue, StoredObject } from "../objects/object.ts";
 import { clientKeyOf, isItemKey, readStoredKey, storedKeyOf } from "../objects/stored_key.ts";
 import { decodeDigest } from "../repair/digest.ts";
-import type { ReadAnswer } from "../replica_store/protocol.ts";
+import type { ReadAnswer } from "../replica_store/key_requests.ts";
 import type { KeyPage, Objects } from "../replica_store/tree_protocol.ts";
 import { compareBytes, equalBytes, toHex } from "../runtime/bytes.ts";
 import type { Place } from "./protocol.ts";

@@ -32,7 +32,7 @@ import { asEngineError } from "../../storage/files.ts";
 import { recordBytes } from "../../storage/journal/format.ts";
 import { type Journal, openJournal } from "../../storage/journal/journal.ts";
 import type { JournalOptions, JournalRecord } from "../../storage/journal/options.ts";
-import type { ProcessStart } from "./starts.ts";
+import type { ProcessStart } from "../gossiper/facts.ts";
 
 const FACT_RECORD = 1;
 const IDENTITY = "identity";

@@ -4,7 +4,7 @@ import { Access } from "../access/access.ts";
 import type { GossiperProtocol } from "../gossiper/protocol.ts";
 import { backUp, type BackupSource } from "./backup.ts";
 import { askedOf, loadVote, saveVote } from "./data_directory.ts";
-import type { ProcessStart } from "./starts.ts";
+import type { ProcessStart } from "../gossiper/facts.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import type { Reserve } from "./reserve.ts";
 import type { Settings } from "./options.ts";

@@ -8,7 +8,7 @@ import type { NodeId } from "../objects/ids.ts";
 import type { Ring } from "../ring_manager/ring.ts";
 import { concatBytes, decodeUtf8, encodeUtf8, putU32, u32At } from "../runtime/bytes.ts";
 import type { NodeJournal } from "./node_journal.ts";
-import type { Facts } from "./facts.ts";
+import type { Facts } from "../gossiper/facts.ts";
 
 const LIFE_BYTES = 4;
 

@@ -19,20 +19,7 @@
 import type { NodeId } from "../objects/ids.ts";
 import { concatBytes, fromHex, putU32, toHex, u32At } from "../runtime/bytes.ts";
 import type { NodeJournal } from "./node_journal.ts";
-
-export interface ProcessStart {
-  /** The start number, at least 1. It grows each time the node starts, and is saved in the node's journal. */
-  readonly life: number;
-  /** 8 random bytes, drawn when the process starts, as 16 hex digits. */
-  readonly bootId: string;
-}
-
-/** Identifies a node in a handshake. */
-export interface Introduction extends ProcessStart {
-  readonly nodeId: NodeId;
-  /** The boot ids of the node's earlier starts, the latest first. */
-  readonly pastBootIds: readonly string[];
-}
+import type { Introduction, ProcessStart } from "../gossiper/facts.ts";
 
 const BOOT_BYTES = 8;
 const LIFE_BYTES = 4 + BOOT_BYTES;

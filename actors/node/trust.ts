@@ -21,7 +21,7 @@ import { type CollectionOptions, NO_EPOCHS, type Said } from "../replica_store/c
 import type { Ring } from "../ring_manager/ring.ts";
 import { putU16, putU64, toHex, u16At, u64At } from "../runtime/bytes.ts";
 import type { Log } from "../runtime/environment.ts";
-import type { ProcessStart } from "./starts.ts";
+import type { ProcessStart } from "../gossiper/facts.ts";
 import type { Fact, NodeJournal } from "./node_journal.ts";
 
 export interface SavedTrust {

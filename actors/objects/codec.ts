@@ -287,7 +287,7 @@ class ObjectReader extends ByteReader {
     return isContentType(text) ? text : this.fail("a content type that is not valid");
   }
 
-  protected override fail(problem: string): never {
+  override fail(problem: string): never {
     throw new ObjectFormatError(problem);
   }
 }

@@ -3,7 +3,7 @@
 import type { Liveness } from "../gossiper/rumour.ts";
 import type { StoredObject } from "../objects/object.ts";
 import { decodeObject, ObjectFormatError } from "../objects/codec.ts";
-import type { ReadAnswer } from "../replica_store/protocol.ts";
+import type { ReadAnswer } from "../replica_store/key_requests.ts";
 import type { EncodedObject, NodeId } from "../objects/ids.ts";
 
 /** The partition of a key, and its replicas in the order of preference, each with its copy. */

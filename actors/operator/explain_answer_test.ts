@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import type { ReadAnswer } from "../replica_store/protocol.ts";
+import type { ReadAnswer } from "../replica_store/key_requests.ts";
 import { createVersion } from "../objects/object.ts";
 import { encodeObject } from "../objects/codec.ts";
 import { assert, assertEquals } from "../runtime/testing/assert.ts";

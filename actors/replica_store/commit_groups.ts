@@ -10,7 +10,7 @@
 import { type Engine, EngineError } from "../../storage/engine.ts";
 import type { Log } from "../runtime/environment.ts";
 import type { OpenSpan } from "../runtime/tracing.ts";
-import type { WriteAnswer } from "./protocol.ts";
+import type { WriteAnswer } from "./key_requests.ts";
 import type { EncodedObject, NodeId } from "../objects/ids.ts";
 
 /** A coordinator that waits for a write to become durable. `ticket` is its request number; 0 means "do not answer". */

@@ -13,14 +13,8 @@ import type { ActorContext } from "../runtime/mod.ts";
 import type { Protocol, Ref } from "../runtime/messages.ts";
 import { CommitGroups, type Waiter } from "./commit_groups.ts";
 import type { ReplicaStoreCore } from "./options.ts";
-import type {
-  ReadAnswer,
-  ReplicaRead,
-  ReplicaWrite,
-  VersionAnswer,
-  WriteAnswer,
-  WriteRefusal,
-} from "./protocol.ts";
+import type { VersionAnswer } from "./protocol.ts";
+import type { ReadAnswer, ReplicaRead, ReplicaWrite, WriteAnswer, WriteRefusal } from "./key_requests.ts";
 import { Records } from "./records.ts";
 
 /** Why a store refuses a write. `epoch` is the epoch of the store's ring, and only set for the code `wrong-epoch`. */

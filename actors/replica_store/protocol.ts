@@ -1,17 +1,11 @@
-/**
- * The messages of the replica store.
- *
- * Reads and writes of keys have no reply. The store sends its answer to the coordinator as a separate message
- * (`actors/coordinator/protocol.ts`). The receiver takes the node ids `from` and `replica` from the connection and not
- * from the message, so that no node can pretend to be another one.
- */
+/** The messages of the replica store. Those for reads and writes of keys are declared in `key_requests.ts`. */
 
 import { HASH_BYTES } from "../objects/hash.ts";
 import type { Seen } from "../objects/context.ts";
 import type { ExpiryStep } from "./expiry.ts";
 import type { EngineStats } from "../../storage/engine.ts";
 import type { Ring } from "../ring_manager/ring.ts";
-import type { ActorId, EncodedObject, NodeId, RequestId } from "../objects/ids.ts";
+import type { ActorId, EncodedObject, RequestId } from "../objects/ids.ts";
 import type { Traced } from "../runtime/tracing.ts";
 import type { RemovalProtocol } from "./removal_protocol.ts";
 import type { TreeProtocol, TreeStatus } from "./tree_protocol.ts";
@@ -25,10 +19,12 @@ import {
   type ProtocolOf,
   record,
   type RecordOf,
+  type Shape,
   type Shaped,
   tagged,
 } from "../runtime/shape.ts";
 import { LIMITS } from "../runtime/limits.ts";
+import type { ReadAnswer, ReplicaRead, ReplicaWrite, WriteRefusal } from "./key_requests.ts";
 
 /** The most keys in one message between replica stores. */
 export const PAGE_ENTRIES = 1000;
@@ -60,68 +56,19 @@ export type Stamped = RecordOf<typeof stamped>;
 export const partitionEntry = record({ key, object });
 export type PartitionEntry = Shaped<typeof partitionEntry>;
 
-/** A request from a coordinator to a replica of a key. */
-export interface ReplicaRequest extends Placement, Traced {
-  readonly key: Uint8Array;
-  /** The number by which the coordinator finds its request when the answer arrives. */
-  readonly ticket: number;
-  readonly from: NodeId;
-}
-
-export interface ReplicaRead extends ReplicaRequest {
-  /** When the coordinator stops waiting, on the local monotonic clock. After that time the replica does not answer. */
-  readonly deadline: number;
-  /** Whether the coordinator needs only the versions, so that the replica may leave out the values. */
-  readonly withoutValues?: boolean;
-}
-
-/** An object that the replica must merge into its stored object. If `ticket` is 0, the replica sends no answer. */
-export interface ReplicaWrite extends ReplicaRequest, Stamped {
-  readonly object: EncodedObject;
-}
-
 const held = { object: nullable(object), stamp: optional(stamped.stamp) };
 const refused = { epoch: optional(integer(1)) };
-
-/** A replica's answer to a read. `object` is null if the replica does not have the key. */
-const readAnswer = outcome(
+/** The reply to `inspect`: the answer to a read, as a control message. */
+const inspected: Shape<ReadAnswer> = outcome(
   record(held),
   tagged("code", {
-    /** The copy of the partition may lack acknowledged writes, so the answer does not count towards R. */
     "not-whole": held,
-    /** The record is damaged, or the disk cannot read it now. */
     unreadable: refused,
-    /** The partition has other owners in the replica's ring, which has this `epoch`. */
     "wrong-epoch": refused,
     overloaded: refused,
     unavailable: refused,
   }),
 );
-export type ReadAnswer = Shaped<typeof readAnswer>;
-
-/**
- * A replica's answer to a write. If `ok` is true, the write is as durable as the setting `storage.sync` demands. If
- * `definite` is true, the write was certainly not stored.
- */
-export type WriteAnswer =
-  | { readonly ok: true }
-  | { readonly ok: false; readonly code: WriteRefusal; readonly definite: boolean; readonly epoch?: number };
-
-/** Why a replica refused a write. The network protocol sends a position in this list, so only append to it. */
-export const WRITE_REFUSALS = [
-  "wrong-epoch",
-  "overloaded",
-  "unavailable",
-  "unreadable",
-  "corrupt",
-  /** The object has a version that is attributed to this store, but the store never created that version. */
-  "future-dot",
-  "ring-changing",
-  "hints-full",
-  /** The object may be older than a collected tombstone. The sender must read the key again before it retries. */
-  "collected",
-] as const;
-export type WriteRefusal = typeof WRITE_REFUSALS[number];
 
 /** Asks the coordinator's own replica to create a version from a client's write. */
 export interface VersionRequest extends Placement, Traced {
@@ -202,7 +149,7 @@ const counts = list(integer(0), LIMITS.partitions);
 
 export const REPLICA_STORE_MESSAGES = {
   /** Return what this replica holds under a key, for the command `explain`. */
-  inspect: { body: record({ key, partition }), reply: readAnswer },
+  inspect: { body: record({ key, partition }), reply: inspected },
   /** List the partitions that this node has finished copying to its disk for the running membership change. */
   progress: {
     body: record({}),

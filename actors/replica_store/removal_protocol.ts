@@ -37,7 +37,7 @@ export const REMOVAL_MESSAGES = {
       ok: flag,
       /** One object hash for each requested key; null if the object has no tombstones or write history to remove. */
       hashes: list(nullable(FIELD.hash), PAGE_ENTRIES),
-      /** With `withHistories`: the history of each object that has a hash. Null if it would make the reply too large. */
+      /** With `withHistories`: the history of each object that has a hash. Null if the reply is too large for it. */
       histories: optional(list(nullable(history), PAGE_ENTRIES)),
     }),
   },

@@ -19,14 +19,8 @@ import { KeyIndex } from "./key_index.ts";
 import { ObjectStore } from "./object_store.ts";
 import type { OpenedStore, ReplicaStoreOptions } from "./options.ts";
 import { Partitions } from "./partitions.ts";
-import type {
-  ReadAnswer,
-  ReplicaRead,
-  ReplicaRequest,
-  ReplicaStoreProtocol,
-  ReplicaStoreStatus,
-  ReplicaWrite,
-} from "./protocol.ts";
+import type { ReplicaStoreProtocol, ReplicaStoreStatus } from "./protocol.ts";
+import type { ReadAnswer, ReplicaRead, ReplicaRequest, ReplicaWrite } from "./key_requests.ts";
 import type { RemovalProtocol } from "./removal_protocol.ts";
 import { type Incoming, Merger } from "./merger.ts";
 import { Remover } from "./remover.ts";

@@ -289,7 +289,7 @@ Deno.test("replica store: a read that needs no values gets large objects without
     return stage.answers.slice(-2).map((answer) => answer.ok && answer.object!.length);
   };
   await stage.read(stage.now() + 1, 1, { withoutValues: true });
-  assertEquals(stage.answers, [{ ok: true, object: null, stamp: 0 }]);
+  assertEquals<unknown>(stage.answers, [{ ok: true, object: null, stamp: 0 }]);
   const [small, large] = [objectWith(1_524 - objectWith(500).length), objectWith(5_000)];
   assertEquals(await sizes(small), [1_024, 1_024]);
   const [short, whole] = await sizes(large);

@@ -17,7 +17,8 @@ import type { Clock as Time } from "../runtime/environment.ts";
 import type { Waiter } from "./commit_groups.ts";
 import type { ObjectStore } from "./object_store.ts";
 import type { ReplicaStoreCore, ReplicaStoreOptions } from "./options.ts";
-import type { Placement, VersionAnswer, VersionRequest, WriteRefusal } from "./protocol.ts";
+import type { Placement, VersionAnswer, VersionRequest } from "./protocol.ts";
+import type { WriteRefusal } from "./key_requests.ts";
 import type { RecordTrouble } from "./records.ts";
 
 /** The place where the versions of a key are stored: the replica store, or the hints for one node. */

@@ -8,7 +8,8 @@ import { Dots } from "../objects/dots.ts";
 import { type CreatorOptions, type KeyStorage, VersionCreator } from "./version_creator.ts";
 import { createVersion as createObject, type StoredObject } from "../objects/object.ts";
 import { decodeObject, encodeObject } from "../objects/codec.ts";
-import type { VersionAnswer, VersionRequest, WriteRefusal } from "./protocol.ts";
+import type { VersionAnswer, VersionRequest } from "./protocol.ts";
+import type { WriteRefusal } from "./key_requests.ts";
 import type { EncodedObject } from "../objects/ids.ts";
 import { KEY, objectOf, settled, storeStage } from "./testing/store_stage.ts";
 

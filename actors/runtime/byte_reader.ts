@@ -37,6 +37,8 @@ export class LayoutError extends Error {
 export class ByteReader {
   /** The bytes to read. */
   protected source: Uint8Array;
+  /** The minor version of the protocol in which the bytes were written. They have no fields of later versions. */
+  minor = 0;
   protected next = 0;
   /** The position after the last byte that may be read. */
   protected end: number;
@@ -95,6 +97,16 @@ export class ByteReader {
     return this.source.subarray(at, at + sizeBytes);
   }
 
+  /** Read `sizeBytes` bytes that the caller may keep. A reader of large shared buffers may copy them. */
+  bytes(sizeBytes: number): Uint8Array {
+    return this.view(sizeBytes);
+  }
+
+  /** Read all bytes that are left. The caller may keep them. */
+  rest(): Uint8Array {
+    return this.bytes(this.left);
+  }
+
   /** Read `sizeBytes` bytes as lower-case hex. */
   hex(sizeBytes: number): string {
     if (sizeBytes !== id.length) return toHex(this.view(sizeBytes));
@@ -135,7 +147,7 @@ export class ByteReader {
   }
 
   /** Throw a {@link LayoutError}. Subclasses may throw an error of their own. */
-  protected fail(problem: string): never {
+  fail(problem: string): never {
     throw new LayoutError(problem);
   }
 }

@@ -8,6 +8,8 @@ const scratch = new DataView(new ArrayBuffer(8));
 
 /** Writes fields into a buffer. `byte_reader.ts` has an example. */
 export class ByteWriter {
+  /** The minor version of the protocol that the reader speaks. Fields of later versions are left out. */
+  minor = 0;
   protected target: Uint8Array<ArrayBuffer>;
   protected next = 0;
 

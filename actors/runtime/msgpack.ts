@@ -123,7 +123,7 @@ class Decoder extends ByteReader {
     }
   }
 
-  protected override fail(problem: string): never {
+  override fail(problem: string): never {
     return refuse(problem);
   }
 

@@ -235,7 +235,15 @@ export function outcome<S, F>(
 }
 
 /** Flattens an intersection of object types into a single object type. */
-type Flat<T> = T extends unknown ? { [K in keyof T]: T[K] } : never;
+export type Flat<T> = T extends unknown ? { [K in keyof T]: T[K] } : never;
+
+/** `unknown` if the types `A` and `B` have the same fields, including the optional ones. Otherwise `never`. */
+export type Same<A, B> = [Complete<A>, Complete<B>] extends [Complete<B>, Complete<A>] ? unknown : never;
+
+/** Makes all optional fields of a type required, at any depth. */
+type Complete<T> = T extends Uint8Array ? Uint8Array
+  : T extends object ? { readonly [K in keyof T]-?: Complete<Exclude<T[K], undefined>> }
+  : T;
 
 function isPlain(value: unknown): value is Record<string, unknown> {
   return typeof value === "object" && value !== null && !Array.isArray(value) && !ArrayBuffer.isView(value);

@@ -2,7 +2,7 @@
 
 import type { Environment } from "../../actors/runtime/environment.ts";
 import type { ClientErrorCode, ClientFailure } from "./errors.ts";
-import { PROTOCOL_VERSION } from "../wire/messages/handshake.ts";
+import { PROTOCOL_VERSION } from "../../actors/runtime/protocol_version.ts";
 import { Window } from "../wire/window.ts";
 
 /** The decision functions that the client uses by default. */

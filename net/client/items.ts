@@ -1,8 +1,9 @@
-import type { ListedItem, ListedItems } from "../../actors/listing/protocol.ts";
+import type { ItemsRequest, ListedItem, ListedItems } from "../../actors/listing/protocol.ts";
 import { ITEM_TYPES, itemKeyOf, type ItemType } from "../../actors/objects/stored_key.ts";
 import { compareBytes } from "../../actors/runtime/bytes.ts";
 import {
   type Bytes,
+  type CallOptions,
   checkOptions,
   type DeleteOptions,
   type GetOptions,
@@ -11,9 +12,20 @@ import {
   type SetOptions,
   toBytes,
 } from "./client_options.ts";
-import { resultOf } from "./errors.ts";
+import { type Outcome, resultOf } from "./errors.ts";
 import { GetResult, type Written, written } from "./found.ts";
-import type { Verbs } from "./verbs.ts";
+import type { GetSuccess, PutSuccess } from "../../actors/coordinator/protocol.ts";
+import type { WriteOptions } from "./requests.ts";
+
+/** The methods of `verbs.ts` that items use. Naming the class itself would make all its parts public types. */
+interface Verbs {
+  get(key: Uint8Array, options: GetOptions): Promise<Outcome<GetSuccess>>;
+  write(key: Uint8Array, value: Uint8Array | null, options: WriteOptions): Promise<Outcome<PutSuccess>>;
+  items(
+    request: Omit<ItemsRequest, "most" | "timeoutMs">,
+    options: CallOptions,
+  ): Promise<Outcome<ListedItems>>;
+}
 
 /** An item that {@link Items.range} has found: its name, and what a `get` would return. */
 export class Item extends GetResult {

@@ -3,7 +3,7 @@ import type { Channel } from "../wire/channel.ts";
 import type { ClientCore } from "./client_core.ts";
 import { greet } from "../wire/greet.ts";
 import { ABOUT, PING } from "../wire/messages/handshake.ts";
-import type { About, Facts } from "../../actors/node/facts.ts";
+import type { About, Facts } from "../../actors/gossiper/facts.ts";
 import { readMessage } from "../wire/messages/message.ts";
 import type { Window } from "../wire/window.ts";
 

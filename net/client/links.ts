@@ -16,7 +16,7 @@ import { type ClientFailure, definitely } from "./errors.ts";
 import { BEAT_MS, FITNESS, Link } from "./link.ts";
 import type { Frame } from "../wire/frame.ts";
 import { ABOUT } from "../wire/messages/handshake.ts";
-import type { Place } from "../../actors/node/facts.ts";
+import type { Place } from "../../actors/gossiper/facts.ts";
 import { readMessage } from "../wire/messages/message.ts";
 
 /** The most nodes to which a client is connected at the same time. */

@@ -1,6 +1,6 @@
 /** Sends the client's requests and decodes the answers. Outcomes go to callbacks, which are faster than promises. */
 
-import type { Failure, GetSuccess, PutSuccess } from "../../actors/coordinator/protocol.ts";
+import type { Failure, GetSuccess, PutBody, PutSuccess } from "../../actors/coordinator/protocol.ts";
 import type { ItemsRequest, Listed, ListedItems, ListRequest } from "../../actors/listing/protocol.ts";
 import type { OperatorProtocol } from "../../actors/operator/protocol.ts";
 import { toHex } from "../../actors/runtime/bytes.ts";
@@ -23,7 +23,7 @@ import {
 } from "./validate.ts";
 import { PING, PONG } from "../wire/messages/handshake.ts";
 import { type Header, readMessage } from "../wire/messages/message.ts";
-import { DONE, FAILED, GET, GOT, PUT, type PutBody } from "../wire/messages/requests.ts";
+import { DONE, FAILED, GET, GOT, PUT } from "../wire/messages/requests.ts";
 
 /** Takes the outcome of a request; called exactly once. */
 export type Done<T> = (outcome: Outcome<T>) => void;

@@ -4,8 +4,7 @@ import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
 import { Simulation } from "../../actors/simulated/simulation.ts";
 import { Client } from "./client.ts";
 import type { ConnectOptions } from "./client_options.ts";
-import { PROTOCOL_VERSION } from "../wire/messages/handshake.ts";
-import type { Version } from "../../actors/node/facts.ts";
+import { PROTOCOL_VERSION, type Version } from "../../actors/runtime/protocol_version.ts";
 import { addressOf, ringOf, TestNode } from "../testing/harness.ts";
 
 const OLD: Version = { major: 3, minor: 0 };

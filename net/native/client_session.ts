@@ -5,6 +5,7 @@ import type {
   CoordinatorProtocol,
   Failure,
   GetOutcome,
+  PutBody,
   PutOutcome,
 } from "../../actors/coordinator/protocol.ts";
 import type { ActorContext } from "../../actors/runtime/actor.ts";
@@ -27,7 +28,7 @@ import { askOperator } from "../operator_requests.ts";
 import { askLead, BAD_CONTEXT, refusalOf, sealedItems } from "../requests.ts";
 import { validateValue } from "../client/validate.ts";
 import { readMessage } from "../wire/messages/message.ts";
-import { GET, PUT, type PutBody } from "../wire/messages/requests.ts";
+import { GET, PUT } from "../wire/messages/requests.ts";
 import type { Ticket } from "../../actors/requests/tickets.ts";
 import { InFlight, Window } from "../wire/window.ts";
 

@@ -10,10 +10,12 @@ import { DenamoError } from "../client/errors.ts";
 import type { Frame } from "../wire/frame.ts";
 import { FrameReader } from "../wire/frame_reader.ts";
 import { FrameWriter } from "../wire/frame_writer.ts";
-import { ABOUT, HELLO, PING, PONG, PROTOCOL_VERSION, REFUSED, WELCOME } from "../wire/messages/handshake.ts";
+import { ABOUT, HELLO, PING, PONG, REFUSED, WELCOME } from "../wire/messages/handshake.ts";
+import { PROTOCOL_VERSION } from "../../actors/runtime/protocol_version.ts";
 import { listen } from "./listener.ts";
 import { type Message, readMessage, writeMessage } from "../wire/messages/message.ts";
-import { DONE, FAILED, GET, GOT, PUT, type PutBody } from "../wire/messages/requests.ts";
+import { DONE, FAILED, GET, GOT, PUT } from "../wire/messages/requests.ts";
+import type { PutBody } from "../../actors/coordinator/protocol.ts";
 import { Window } from "../wire/window.ts";
 import {
   addressOf,

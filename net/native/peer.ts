@@ -1,6 +1,6 @@
 /** The connection to one member. `peers.ts` explains when it is opened. */
 
-import type { ProcessStart } from "../../actors/node/starts.ts";
+import type { Facts, NodeFacts, ProcessStart } from "../../actors/gossiper/facts.ts";
 import type { NodeId } from "../../actors/objects/ids.ts";
 import type { ActorContext } from "../../actors/runtime/actor.ts";
 import { type Connection, NetworkError, type Timer } from "../../actors/runtime/environment.ts";
@@ -12,7 +12,6 @@ import type { EnvelopeCodec } from "../wire/codec.ts";
 import type { Frame } from "../wire/frame.ts";
 import { greet, HandshakeRefused } from "../wire/greet.ts";
 import { validatePeer } from "../wire/handshake.ts";
-import type { Facts, NodeFacts } from "../../actors/node/facts.ts";
 import { PING, PONG } from "../wire/messages/handshake.ts";
 import { readMessage } from "../wire/messages/message.ts";
 

@@ -10,7 +10,7 @@ import type { Channel } from "../wire/channel.ts";
 import type { EnvelopeCodec } from "../wire/codec.ts";
 import type { Frame } from "../wire/frame.ts";
 import { PING, PONG } from "../wire/messages/handshake.ts";
-import type { Facts } from "../../actors/node/facts.ts";
+import type { Facts } from "../../actors/gossiper/facts.ts";
 import { readMessage } from "../wire/messages/message.ts";
 import type { ListenerOptions } from "./listener_options.ts";
 

@@ -1,4 +1,4 @@
-import type { ReplicaRead } from "../../actors/replica_store/protocol.ts";
+import type { ReplicaRead } from "../../actors/replica_store/key_requests.ts";
 import type { PutRequest } from "../../actors/coordinator/protocol.ts";
 import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
 import type { Connection, Network } from "../../actors/runtime/environment.ts";
@@ -8,10 +8,11 @@ import { assert, assertEquals, assertRejects, assertThrows } from "../../actors/
 import { Simulation } from "../../actors/simulated/simulation.ts";
 import { Channel } from "../wire/channel.ts";
 import { greet, HandshakeRefused } from "../wire/greet.ts";
-import type { NodeFacts } from "../../actors/node/facts.ts";
+import type { NodeFacts } from "../../actors/gossiper/facts.ts";
+import { PROTOCOL_VERSION } from "../../actors/runtime/protocol_version.ts";
 import { ADMIN, CONTROL } from "../wire/messages/control.ts";
 import { READ, READ_ANSWER, WRITE } from "../wire/messages/replicas.ts";
-import { HELLO, PROTOCOL_VERSION, REFUSED } from "../wire/messages/handshake.ts";
+import { HELLO, REFUSED } from "../wire/messages/handshake.ts";
 import { type Message, readMessage } from "../wire/messages/message.ts";
 import { GET } from "../wire/messages/requests.ts";
 import {

@@ -15,7 +15,7 @@ import { listen } from "../native/listener.ts";
 import type { RequestFigures } from "../request_figures.ts";
 import { Requests } from "../requests.ts";
 import type { PortProtocol } from "../../actors/coordinator/protocol.ts";
-import type { About } from "../../actors/node/facts.ts";
+import type { About } from "../../actors/gossiper/facts.ts";
 import { Cursors } from "./cursors.ts";
 import { ReplyError } from "./reply.ts";
 import { Session } from "./session.ts";

@@ -8,7 +8,7 @@ import { LIMITS } from "../../actors/runtime/limits.ts";
 import { type Frame, WireError } from "./frame.ts";
 import { FrameReader } from "./frame_reader.ts";
 import { FrameWriter } from "./frame_writer.ts";
-import type { Version } from "../../actors/node/facts.ts";
+import type { Version } from "../../actors/runtime/protocol_version.ts";
 import { type Header, type Message, writeMessage } from "./messages/message.ts";
 import { DiallingEnd, type SendTimes } from "./sent_at.ts";
 

@@ -1,23 +1,14 @@
 import type { CoordinatorProtocol, PutRequest } from "../../actors/coordinator/protocol.ts";
-import type { Keep } from "../../actors/handoff/protocol.ts";
+import type { Keep } from "../../actors/replica_store/key_requests.ts";
 import type { ReplicaStoreProtocol } from "../../actors/replica_store/protocol.ts";
 import type { Address, Body, Envelope, Kind } from "../../actors/runtime/messages.ts";
 import { type ControlCodec, remaining } from "./control_codec.ts";
 import { type Frame, WireError } from "./frame.ts";
 import type { FrameWriter } from "./frame_writer.ts";
 import { CONTROL, CONTROL_REPLY } from "./messages/control.ts";
-import { ADDED } from "./messages/handshake.ts";
+import { ADDED } from "../../actors/runtime/protocol_version.ts";
 import { readMessage, traced, writeMessage } from "./messages/message.ts";
-import {
-  KEEP,
-  READ,
-  READ_ANSWER,
-  READ_HINT,
-  STORED,
-  WRITE,
-  WRITE_ANSWER,
-  WRITTEN,
-} from "./messages/replicas.ts";
+import { KEEP, READ, READ_ANSWER, READ_HINT, STORED, WRITE, WRITE_ANSWER } from "./messages/replicas.ts";
 import { DONE, FAILED, GOT, PUT } from "./messages/requests.ts";
 
 const COORDINATOR = "coordinator";
@@ -92,7 +83,7 @@ export class EnvelopeCodec {
         if (tickets.length > 1 && writer.minor >= ADDED.stored) {
           return writeMessage(writer, STORED, { number: 0 }, tickets);
         }
-        return tickets.every((number) => writeMessage(writer, WRITE_ANSWER, { number }, WRITTEN));
+        return tickets.every((number) => writeMessage(writer, WRITE_ANSWER, { number }, { ok: true }));
       }
       case "replicaWrote": {
         const { ticket, answer } = envelope.body as Body<CoordinatorProtocol, "replicaWrote">;
@@ -113,9 +104,9 @@ export class EnvelopeCodec {
     const { number: ticket } = frame;
     switch (frame.message) {
       case READ.number:
-        return { to: this.#store, from: peer, kind: "read", body: readMessage(READ, frame) };
+        return { to: this.#store, from: peer, kind: "read", body: traced(frame, readMessage(READ, frame)) };
       case WRITE.number:
-        return { to: this.#store, from: peer, kind: "write", body: readMessage(WRITE, frame) };
+        return { to: this.#store, from: peer, kind: "write", body: traced(frame, readMessage(WRITE, frame)) };
       case READ_ANSWER.number:
         return this.#toCoordinator(peer, "replicaRead", {
           ticket,
@@ -144,9 +135,14 @@ export class EnvelopeCodec {
       case FAILED.number:
         return this.#toCoordinator(peer, "answer", { ticket, outcome: readMessage(FAILED, frame) });
       case KEEP.number:
-        return { to: this.#hints, from: peer, kind: "keep", body: readMessage(KEEP, frame) };
+        return { to: this.#hints, from: peer, kind: "keep", body: traced(frame, readMessage(KEEP, frame)) };
       case READ_HINT.number:
-        return { to: this.#hints, from: peer, kind: "read", body: readMessage(READ_HINT, frame) };
+        return {
+          to: this.#hints,
+          from: peer,
+          kind: "read",
+          body: traced(frame, readMessage(READ_HINT, frame)),
+        };
       case CONTROL.number:
       case CONTROL_REPLY.number:
         return this.control.decode(frame, this.#coordinator.node);

@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import type { ReadAnswer, WriteAnswer } from "../../actors/replica_store/protocol.ts";
+import type { ReadAnswer, WriteAnswer } from "../../actors/replica_store/key_requests.ts";
 import { concatBytes, decodeUtf8 } from "../../actors/runtime/bytes.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import { assert, assertEquals, assertThrows } from "../../actors/runtime/testing/assert.ts";
@@ -8,16 +8,8 @@ import { type Frame, WireError } from "./frame.ts";
 import { FrameReader } from "./frame_reader.ts";
 import { FrameWriter } from "./frame_writer.ts";
 import { ADMIN, ADMIN_REPLY, CONTROL, CONTROL_REPLY } from "./messages/control.ts";
-import {
-  ABOUT,
-  HELLO,
-  PING,
-  PONG,
-  PROTOCOL_VERSION,
-  REFUSAL_CODES,
-  REFUSED,
-  WELCOME,
-} from "./messages/handshake.ts";
+import { ABOUT, HELLO, PING, PONG, REFUSAL_CODES, REFUSED, WELCOME } from "./messages/handshake.ts";
+import { PROTOCOL_VERSION } from "../../actors/runtime/protocol_version.ts";
 import { type Message, readMessage, writeMessage } from "./messages/message.ts";
 import { KEEP, READ, READ_ANSWER, READ_HINT, STORED, WRITE, WRITE_ANSWER } from "./messages/replicas.ts";
 import { DONE, FAILED, GET, GOT, PUT } from "./messages/requests.ts";
@@ -274,7 +266,7 @@ Deno.test("planted bug: a decoder does not read all bytes of a message; the code
 Deno.test("a count that is too large for the body is refused before memory is allocated for it", () => {
   const body = new Uint8Array(8);
   new DataView(body.buffer).setUint32(4, 0xffff_ffff);
-  assertThrows(() => readMessage(GOT, raw(GOT.number, body)), WireError, "too short");
+  assertThrows(() => readMessage(GOT, raw(GOT.number, body)), WireError, "cut short");
 });
 
 Deno.test("an unknown failure code or flag is refused", () => {

@@ -6,6 +6,7 @@
 import { ByteReader } from "../../actors/runtime/byte_reader.ts";
 import { u32At, u64At } from "../../actors/runtime/bytes.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
+import type { FrameHeader } from "../../actors/runtime/binary.ts";
 
 /** Size of a frame's prefix: the length of the frame and its checksum. The checksum does not cover the prefix. */
 export const PREFIX_BYTES = 8;
@@ -51,7 +52,7 @@ const SMALL_BYTES = 1024;
  * {@link WireError}. The `FrameReader` uses a single `Frame` again and again, so its contents are valid only until
  * the next call of `FrameReader.next`. Arrays that were read from it stay valid.
  */
-export class Frame extends ByteReader {
+export class Frame extends ByteReader implements FrameHeader {
   /** The number that identifies the type of the message. */
   message = 0;
   /** The number of the request to which this message belongs; 0 if there is none. */
@@ -66,8 +67,6 @@ export class Frame extends ByteReader {
   sender = "";
   /** The trace context, if the frame has one. */
   trace: Uint8Array | undefined = undefined;
-  /** The minor version of the protocol that both sides speak. The body has no fields of later versions. */
-  minor = 0;
   /** Whether the body continues in the next frame. Always false in a frame from `FrameReader.next`. */
   more = false;
 
@@ -105,17 +104,12 @@ export class Frame extends ByteReader {
   }
 
   /** Read the next `sizeBytes` bytes. The caller may keep them. */
-  bytes(sizeBytes: number): Uint8Array<ArrayBuffer> {
+  override bytes(sizeBytes: number): Uint8Array<ArrayBuffer> {
     const view = this.view(sizeBytes) as Uint8Array<ArrayBuffer>;
     return sizeBytes <= SMALL_BYTES && this.source.length > BUFFER_BYTES ? view.slice() : view;
   }
 
-  /** Read the rest of the body. The caller may keep it. */
-  rest(): Uint8Array<ArrayBuffer> {
-    return this.bytes(this.left);
-  }
-
-  protected override fail(problem: string): never {
+  override fail(problem: string): never {
     throw new WireError("bad-body", `message ${this.message}: ${problem}`);
   }
 }

@@ -26,8 +26,6 @@ export class FrameWriter extends ByteWriter {
   sizeBytes = 0;
   /** The largest message that may be written, in bytes. It may take several frames. */
   messageBytes: number;
-  /** The minor version of the protocol that both sides speak. Fields of later versions are left out. */
-  minor = 0;
   readonly #limitBytes: number;
   /** The start of the current chunk in the buffer. */
   #chunkAt = 0;

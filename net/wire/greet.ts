@@ -5,9 +5,9 @@ import { LIMITS } from "../../actors/runtime/limits.ts";
 import { parseAddress } from "../../actors/runtime/address.ts";
 import { Channel } from "./channel.ts";
 import { WireError } from "./frame.ts";
-import type { Facts, NodeFacts, Version } from "../../actors/node/facts.ts";
-import type { ProcessStart } from "../../actors/node/starts.ts";
-import { HELLO, PROTOCOL_VERSION, REFUSED, WELCOME } from "./messages/handshake.ts";
+import type { Facts, NodeFacts, ProcessStart } from "../../actors/gossiper/facts.ts";
+import { PROTOCOL_VERSION, type Version } from "../../actors/runtime/protocol_version.ts";
+import { HELLO, REFUSED, WELCOME } from "./messages/handshake.ts";
 import { readMessage } from "./messages/message.ts";
 
 const SILENT = "the node hung up in the handshake; perhaps it has just stopped, " +

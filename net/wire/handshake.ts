@@ -4,7 +4,8 @@
  */
 
 import type { Hello, Refused } from "./messages/handshake.ts";
-import type { Facts, NodeFacts, Version } from "../../actors/node/facts.ts";
+import type { Facts, NodeFacts } from "../../actors/gossiper/facts.ts";
+import type { Version } from "../../actors/runtime/protocol_version.ts";
 
 /** Validate the first message of a new connection. Returns a refusal, or the protocol version to use. */
 export function validateHello({ version: theirs, facts }: Hello, own: NodeFacts): Refused | Version {

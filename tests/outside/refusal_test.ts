@@ -6,7 +6,7 @@
 import { assert, assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
 import { crc32c } from "../../actors/runtime/crc32c.ts";
 import { Client } from "../../mod.ts";
-import { PROTOCOL_VERSION } from "../../net/wire/messages/handshake.ts";
+import { PROTOCOL_VERSION } from "../../actors/runtime/protocol_version.ts";
 import { denamo, denoRun, type Ended, Scratch, Server, Trio, until, VARIABLES } from "./harness.ts";
 import { Workload } from "./workload.ts";
 

@@ -17,13 +17,8 @@ import { Simulation } from "../../simulated/simulation.ts";
 import { Collection, NO_EPOCHS } from "../collection.ts";
 import { createVersion } from "../../objects/object.ts";
 import { encodeObject } from "../../objects/codec.ts";
-import type {
-  ReadAnswer,
-  ReplicaRead,
-  ReplicaStoreProtocol,
-  VersionAnswer,
-  WriteAnswer,
-} from "../protocol.ts";
+import type { ReplicaStoreProtocol, VersionAnswer } from "../protocol.ts";
+import type { ReadAnswer, ReplicaRead, WriteAnswer } from "../key_requests.ts";
 import type { EncodedObject } from "../../objects/ids.ts";
 import { REPLICA_STORE_CORE, type ReplicaStoreCore } from "../options.ts";
 import { replicaStore } from "../replica_store.ts";

@@ -16,7 +16,9 @@ import {
   optional,
   real,
   record,
+  type Same,
   type Shape,
+  type Shaped,
   text,
 } from "../../../actors/runtime/shape.ts";
 
@@ -41,7 +43,7 @@ interface AdminRequest<K extends Kind<OperatorProtocol>> {
   readonly isForAll?: true;
 }
 
-export const ADMIN_REQUESTS: { readonly [K in Kind<OperatorProtocol>]: AdminRequest<K> } = {
+const REQUESTS = {
   status: { body: nothing, isForAll: true },
   health: { body: nothing, isForAll: true },
   clusterState: { body: nothing, isForAll: true },
@@ -121,7 +123,17 @@ export const ADMIN_REQUESTS: { readonly [K in Kind<OperatorProtocol>]: AdminRequ
     body: record({ set: nullable(record({ mostBytesPerS: nullable(integer(1)), isPaused: flag })) }),
     isChange: true,
   },
-};
+} as const;
+
+/**
+ * The types of the requests are part of the public API, and JSR demands that those are written out. So they cannot be
+ * derived from the shapes. This line compiles only if each shape has exactly the fields of its type.
+ */
+export const ADMIN_REQUESTS: {
+  readonly [K in Kind<OperatorProtocol>]:
+    & AdminRequest<K>
+    & Same<Body<OperatorProtocol, K>, Shaped<typeof REQUESTS[K]["body"]>>;
+} = REQUESTS;
 
 /** Whether there is a kind of request with this name. */
 export function isAdminKind(kind: string): kind is AskKind<OperatorProtocol> {

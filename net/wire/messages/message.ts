@@ -1,6 +1,6 @@
 /** Defines what a message on the wire is: a number that never changes, and functions that write and read its body. */
 
-import { encodeUtf8 } from "../../../actors/runtime/bytes.ts";
+import type { Layout } from "../../../actors/runtime/binary.ts";
 import { type Frame, WireError } from "../frame.ts";
 import type { FrameWriter } from "../frame_writer.ts";
 
@@ -46,39 +46,12 @@ export function readMessage<T>(message: Message<T>, frame: Frame): T {
   return body;
 }
 
+/** Declares a message whose body has this layout. */
+export function message<T>(number: number, name: string, layout: Layout<T>): Message<T> {
+  return { number, name, encode: layout.write, decode: layout.read };
+}
+
 /** If the frame of a request has a trace context, add it to the request. */
 export function traced<T extends object>({ trace }: Frame, request: T): T {
   return trace === undefined ? request : { ...request, trace };
-}
-
-/** Encode a string enum value as its index in `words`. Throws if `words` does not contain the value. */
-export function ordinal<T extends string>(words: readonly T[], word: T): number {
-  const at = words.indexOf(word);
-  if (at < 0) throw new RangeError(`"${word}" cannot be sent: the protocol has no number for it`);
-  return at;
-}
-
-/** Decode a string enum value from its index in `words`. Throws a {@link WireError} if the index is out of range. */
-export function word<T extends string>(words: readonly T[], at: number): T {
-  const found = words[at];
-  if (found === undefined) throw new WireError("bad-body", `the message has the unknown status code ${at}`);
-  return found;
-}
-
-/** Read flags. `known` contains all flags that may be set. Throws a {@link WireError} if any other flag is set. */
-export function flags(frame: Frame, known: number): number {
-  const found = known > 0xff ? frame.u16() : frame.u8();
-  if (found & ~known) throw new WireError("bad-body", `the flags ${found} include an unknown flag`);
-  return found;
-}
-
-const SHORT_BYTES = 1024;
-
-/** Encode a human-readable text as UTF-8, truncated to at most 1 KiB at a character boundary. */
-export function shortUtf8(text: string): Uint8Array {
-  const bytes = encodeUtf8(text);
-  if (bytes.length <= SHORT_BYTES) return bytes;
-  let end = SHORT_BYTES;
-  while ((bytes[end]! & 0xc0) === 0x80) end--;
-  return bytes.subarray(0, end);
 }

@@ -9,7 +9,7 @@ import { type QuorumOptions, ReadQuorum } from "../../../actors/coordinator/read
 import { expiry, WriteQuorum } from "../../../actors/coordinator/write_quorum.ts";
 import type { StoredObject } from "../../../actors/objects/object.ts";
 import { decodeObject } from "../../../actors/objects/codec.ts";
-import type { ReadAnswer, WriteAnswer } from "../../../actors/replica_store/protocol.ts";
+import type { ReadAnswer, WriteAnswer } from "../../../actors/replica_store/key_requests.ts";
 import type { NodeId } from "../../../actors/objects/ids.ts";
 import { toHex } from "../../../actors/runtime/bytes.ts";
 import type { CoordinatorCore } from "../../../actors/coordinator/core.ts";

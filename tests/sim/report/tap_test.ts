@@ -6,15 +6,8 @@ import type { SeenMessage, Travelling } from "../../../actors/simulated/links.ts
 import { MESSAGES } from "../../../net/testing/messages.ts";
 import { FrameWriter } from "../../../net/wire/frame_writer.ts";
 import { ADMIN, ADMIN_REPLY, CONTROL, CONTROL_REPLY } from "../../../net/wire/messages/control.ts";
-import {
-  ABOUT,
-  HELLO,
-  PING,
-  PONG,
-  PROTOCOL_VERSION,
-  REFUSED,
-  WELCOME,
-} from "../../../net/wire/messages/handshake.ts";
+import { ABOUT, HELLO, PING, PONG, REFUSED, WELCOME } from "../../../net/wire/messages/handshake.ts";
+import { PROTOCOL_VERSION } from "../../../actors/runtime/protocol_version.ts";
 import { type Message, writeMessage } from "../../../net/wire/messages/message.ts";
 import {
   KEEP,

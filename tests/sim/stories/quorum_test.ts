@@ -3,7 +3,7 @@
  */
 
 import { ReadQuorum } from "../../../actors/coordinator/read_quorum.ts";
-import type { ReadAnswer } from "../../../actors/replica_store/protocol.ts";
+import type { ReadAnswer } from "../../../actors/replica_store/key_requests.ts";
 import type { NodeId } from "../../../actors/objects/ids.ts";
 import { encodeUtf8, equalBytes } from "../../../actors/runtime/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testing/assert.ts";

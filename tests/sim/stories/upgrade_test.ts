@@ -3,8 +3,7 @@
 import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
 import type { SeenMessage } from "../../../actors/simulated/links.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { PROTOCOL_VERSION } from "../../../net/wire/messages/handshake.ts";
-import type { Version } from "../../../actors/node/facts.ts";
+import { PROTOCOL_VERSION, type Version } from "../../../actors/runtime/protocol_version.ts";
 import { onStage } from "../stage.ts";
 import { spokenIn } from "../report/tap.ts";
 

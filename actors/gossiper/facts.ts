@@ -1,0 +1,80 @@
+/** The facts that a node tells other nodes and clients about itself. */
+
+import type { NodeId } from "../objects/ids.ts";
+import {
+  array,
+  hex,
+  type LaidOut,
+  name,
+  noneAs,
+  sentence,
+  since,
+  struct,
+  u16,
+  u32,
+  u64,
+  u8,
+} from "../runtime/binary.ts";
+import { ADDED, type Version } from "../runtime/protocol_version.ts";
+
+export const processStart = struct({
+  /** The start number, at least 1. It grows each time the node starts, and is saved in the node's journal. */
+  life: u32,
+  /** Random, drawn when the process starts. */
+  bootId: hex(8),
+});
+export type ProcessStart = LaidOut<typeof processStart>;
+
+/** A node's identity and settings, as sent in a handshake. The other side compares them with its own. */
+export const facts = struct({
+  nodeId: hex(16),
+  bootId: hex(8),
+  life: u32,
+  /** The boot ids of the node's earlier starts, the latest first. */
+  pastBootIds: array(u8, hex(8)),
+  clusterId: hex(16),
+  /** The number of partitions Q. */
+  partitions: u32,
+  /** The number of replicas N. */
+  n: u8,
+  epoch: u64,
+  hash: name,
+  cluster: name,
+  address: name,
+});
+export type Facts = LaidOut<typeof facts>;
+
+/** Identifies a node in a handshake. */
+export type Introduction = ProcessStart & Pick<Facts, "nodeId" | "pastBootIds">;
+
+/** The facts that a node needs for a handshake. They are read anew each time, because a join changes them. */
+export interface NodeFacts extends Facts {
+  /** The newest protocol version that this node speaks. */
+  readonly version: Version;
+  /**
+   * Detects a peer that runs on an old copy of its disk. Returns a process start of the peer that this node remembers,
+   * but the peer's handshake does not list; null if there is none.
+   */
+  startForgottenBy(theirs: Introduction): ProcessStart | null;
+  /** Whether this id belongs to a former member. A former member can never join again. */
+  isRemoved(id: NodeId): boolean;
+  /** Whether this id is a member of this node's ring. */
+  isMember(id: NodeId): boolean;
+}
+
+const place = struct({
+  /** The address at which the member is reached, `host:port`. */
+  address: name,
+  zone: since(ADDED.zones, name, ""),
+});
+/** The address and the failure zone of a member. */
+export type Place = LaidOut<typeof place>;
+
+/** A node's report about itself and its cluster. Clients get it after the handshake, and again whenever it changes. */
+export const about = struct({
+  members: array(u16, place),
+  clusterId: since(ADDED.cluster, hex(16), null),
+  /** Why this node cannot serve requests for keys now, in words; null if it can. */
+  refusing: noneAs(sentence, null, ""),
+});
+export type About = LaidOut<typeof about>;
