@@ -5,7 +5,18 @@ import type { NodeId } from "../objects/ids.ts";
 import type { Move } from "../ring_manager/plan.ts";
 import type { ClusterState, MemberState, MovesView } from "./protocol.ts";
 import { type Problem, type ProblemCode, type Severity, worstFirst } from "./verdict.ts";
-import { hexId, list, nullable, oneOf, real, record, type Shape, text } from "../runtime/shape.ts";
+import {
+  hexId,
+  list,
+  nullable,
+  oneOf,
+  real,
+  record,
+  type Same,
+  type Shape,
+  type Shaped,
+  text,
+} from "../runtime/shape.ts";
 import { LIMITS } from "../runtime/limits.ts";
 
 /** The most members that are asked for one overview. In a larger cluster, the members take turns. */
@@ -51,8 +62,7 @@ const problem = record({
   help: list(record({ purpose: words, command: words }), LIMITS.members),
 });
 
-/** Validates the report of another member. */
-export const summaryShape: Shape<NodeSummary> = record({
+const report = record({
   uptimeMs: figure,
   problems: list(problem, 4 * LIMITS.members),
   reads: figure,
@@ -68,6 +78,9 @@ export const summaryShape: Shape<NodeSummary> = record({
   cpuMs: nullable(figure),
   residentBytes: nullable(figure),
 });
+
+/** Validates the report of another member. This compiles only if the shape has exactly the fields of the type. */
+export const summaryShape: Shape<NodeSummary> & Same<NodeSummary, Shaped<typeof report>> = report;
 
 /** A problem, and the addresses of the members that report it. */
 export type ReportedProblem = Problem & { readonly by: readonly string[] };

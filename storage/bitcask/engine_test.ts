@@ -5,7 +5,7 @@ import { LIMITS } from "../../actors/runtime/limits.ts";
 import { EngineError } from "../engine.ts";
 import { openJournal } from "../journal/journal.ts";
 import { formatExample } from "../testing/format_example.ts";
-import { type SimulatedWorld, simulatedWorld } from "../testing/worlds.ts";
+import { type SimulatedWorld, simulatedWorld, turnsWithReads } from "../testing/worlds.ts";
 import { CHANGE_HEADER_BYTES } from "./codec.ts";
 import {
   assertWhole,
@@ -411,20 +411,34 @@ Deno.test("FAULTS 40: a segment in which a read found damage gets no hint file, 
   assertEquals(names(world).filter((name) => name.includes(".hint")), []);
 });
 
-Deno.test("bitcask: other work runs while the hint file of a large segment is written", async () => {
+Deno.test("bitcask: other work runs while a large segment is verified, and while its hint file is written", async () => {
   const world = simulatedWorld(1);
   const engine = await open(world, { segmentBytes: 1 << 24 });
-  for (let n = 0; n < 40; n++) engine.write([{ partition: 0, key: key(n), record: new Uint8Array(100_000) }]);
+  for (let n = 0; n < 60; n++) engine.write([{ partition: 0, key: key(n), record: new Uint8Array(100_000) }]);
   await world.settle(engine.sync());
-  const { clock } = world.place();
-  let turns = 0;
-  let isWaiting = false;
-  world.disk.beforeEach = (operation) => {
-    if (operation !== "read" || isWaiting) return;
-    isWaiting = true;
-    turns++;
-    clock.after(0, () => isWaiting = false);
-  };
+  assert(await turnsWithReads(world, () => engine.verify()) >= 3);
+  assert(await turnsWithReads(world, () => engine.close()) >= 3);
+});
+
+Deno.test("bitcask: sync() resolves only when the writes are durable, even if writes do not wait for that", async () => {
+  const world = simulatedWorld(1);
+  const engine = await open(world, { sync: "never" });
+  await world.settle(put(engine, 1, 1));
+  world.faults.syncErrorRate = 1;
+  await assertRejects(() => world.settle(engine.sync()), EngineError, "poisoned");
+});
+
+Deno.test("bitcask: compaction removes the hint files of the segments that it removes, and no longer counts them", async () => {
+  const world = await smallStore();
+  const engine = await open(world);
+  await world.settle(engine.compact());
+  await world.runFor(100);
+  const all = names(world);
+  assert(!all.includes("0000000001.log"));
+  assertEquals(
+    all.filter((name) => name.endsWith(".hint") && !all.includes(name.replace("hint", "log"))),
+    [],
+  );
+  assertEquals(engine.stats().files, all.length - 1);
   await world.settle(engine.close());
-  assert(turns >= 3, `the segment was read in ${turns} turns of the event loop`);
 });

@@ -11,11 +11,12 @@ import { EngineError } from "../engine.ts";
 import { segmentPath } from "../journal/segments.ts";
 import { scanAll } from "../testing/contract.ts";
 import { counted } from "../testing/counted.ts";
-import { type SimulatedWorld, simulatedWorld } from "../testing/worlds.ts";
+import { type SimulatedWorld, simulatedWorld, turnsWithReads } from "../testing/worlds.ts";
 import { LsmEngine, openLsmEngine } from "./engine.ts";
 import { openTree } from "./open.ts";
 import type { LsmOptions } from "./options.ts";
 import { TINY } from "./testing/tiny.ts";
+import { equalBytes } from "../../actors/runtime/bytes.ts";
 
 const DIRECTORY = "data/store";
 const SCAN = { limit: 10_000, limitBytes: Infinity };
@@ -938,4 +939,87 @@ Deno.test("lsm: a store whose manifest lacks its last compaction is refused, so 
   const tables = names(world, ".sst");
   await assertRejects(() => open(world, options), EngineError, "tables, or a part of its manifest");
   assertEquals(names(world, ".sst"), tables);
+});
+
+/** With these options nothing is compacted by itself. */
+const UNCOMPACTED = { level0Tables: 100, level0MaxTables: 200 };
+
+Deno.test("lsm: a compaction that is due begins when the store opens, without waiting for a write", async () => {
+  const world = simulatedWorld(1);
+  await made(world, UNCOMPACTED);
+  const engine = await open(world);
+  assert(engine.stats().compactionDebtBytes > 0);
+  await world.runFor(5_000);
+  assertEquals(engine.stats().compactionDebtBytes, 0);
+  await world.settle(engine.close());
+});
+
+Deno.test("lsm: tables are compressed from the level `compressFrom` on", async () => {
+  const sizeWith = async (compressFrom: number) => {
+    const world = simulatedWorld(1);
+    const engine = await open(world, {
+      ...UNCOMPACTED,
+      compressFrom,
+      blockBytes: 4096,
+      tableBytes: 1 << 20,
+      levelBytes: 1 << 20,
+    });
+    await put(world, engine, 0, 60, 200);
+    await world.settle(engine.compact()); // all tables are in level 1 now
+    const tables = (await files(world)).map((path) => world.disk.snapshot().get(path)!.length);
+    await world.settle(engine.close());
+    return tables.reduce((sum, sizeBytes) => sum + sizeBytes);
+  };
+  assert(2 * await sizeWith(1) < await sizeWith(2));
+});
+
+Deno.test("lsm: a table that needs many writes to the disk has all its records, and other work runs while it is verified", async () => {
+  const world = simulatedWorld(1);
+  const engine = await open(world, {
+    memtableBytes: 1 << 24,
+    tableBytes: 1 << 24,
+    segmentBytes: 1 << 24,
+    sliceBytes: 1 << 17,
+  });
+  await put(world, engine, 0, 200, 10_000);
+  await world.settle(engine.compact());
+  for (let n = 0; n < 200; n++) assert(equalBytes(engine.get(n % 3, key(n))!, record(n, 10_000)));
+  assert(engine.stats().diskBytes < 2_200_000);
+  const verify = async () => assertEquals(await engine.verify(), []);
+  assert(await turnsWithReads(world, verify) >= 10);
+  await world.settle(engine.close());
+});
+
+Deno.test("FAULTS 40: verify finds damage in every table, and reports its progress after each", async () => {
+  const world = simulatedWorld(1);
+  await made(world, UNCOMPACTED);
+  const engine = await open(world, UNCOMPACTED);
+  const tables = names(world, ".sst");
+  for (const path of tables) {
+    using file = world.place().disk.open(path, { write: true });
+    file.write(new Uint8Array(4).fill(0xee), 20);
+  }
+  const fractions = new Set<number>();
+  const damage = await world.settle(engine.verify((fraction) => fractions.add(fraction)));
+  assertEquals(damage.map(({ path }) => path).sort(), tables.toSorted());
+  assert(fractions.size > tables.length);
+  await world.settle(engine.close());
+});
+
+Deno.test("lsm: the statistics leave out all dropped partitions at once", async () => {
+  const world = simulatedWorld(1);
+  await made(world);
+  const engine = await open(world);
+  for (const partition of [0, 1]) await world.settle(engine.dropPartition(partition));
+  assertEquals(engine.stats().keys, 40);
+  await world.settle(engine.close());
+});
+
+Deno.test("lsm: a write that fails during a flush causes no unhandled rejection if the caller ignores it", async () => {
+  const world = simulatedWorld(1);
+  const engine = await open(world);
+  world.faults.syncErrorRate = 1;
+  engine.write([{ partition: 0, key: key(1), record: record(1, 1_000) }]);
+  await world.runFor(1_000);
+  assert(engine.stats().refusing?.startsWith("poisoned"));
 });

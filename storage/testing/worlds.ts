@@ -118,3 +118,19 @@ export async function onRealDisk(check: (newWorld: () => World) => Promise<void>
     Deno.removeSync(root, { recursive: true });
   }
 }
+
+/** Waits for `work`, and returns in how many turns of the event loop it has read from the disk. */
+export async function turnsWithReads(world: SimulatedWorld, work: () => Promise<unknown>): Promise<number> {
+  const { clock } = world.place();
+  let turns = 0;
+  let isCounted = false;
+  world.disk.beforeEach = (operation) => {
+    if (operation !== "read" || isCounted) return;
+    isCounted = true;
+    turns++;
+    clock.after(0, () => isCounted = false);
+  };
+  await world.settle(work());
+  world.disk.beforeEach = null;
+  return turns;
+}

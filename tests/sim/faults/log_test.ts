@@ -1,5 +1,6 @@
 /** How many lines nodes log while a problem lasts. */
 
+import { LOOK_MS } from "../../../actors/operator/health.ts";
 import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
 import { Simulation } from "../../../actors/simulated/simulation.ts";
 import { Node } from "../../../net/node.ts";
@@ -78,4 +79,24 @@ Deno.test("log: nodes that start at the same moment log no warning", async () =>
     await world.runFor(20_000);
     assertEquals(warnings, [], `seed ${seed}`);
   }
+});
+
+Deno.test("log: a node whose join is still under way at a health check logs no error", async () => {
+  const errors: string[] = [];
+  const world = new Simulation({
+    seed: 1,
+    onLog: ({ node, level, message }) => void (level === "error" && errors.push(`${node} ${message}`)),
+  });
+  const start = (machine: number) => {
+    const storage = { path: "data", engine: "memory", reserveBytes: 0 } as const;
+    const options = { partitions: 1, storage, port: 4000 + machine, seeds: ["m1.invalid:4001"] };
+    return world.complete(Node.start(options, world.environment(`m${machine}`)));
+  };
+  await start(1);
+  world.network.partition(["m1"], ["m2"]); // the request to join hangs until the network heals
+  await start(2);
+  await world.runFor(LOOK_MS + 500);
+  world.network.heal();
+  await world.runFor(60_000);
+  assertEquals(errors, []);
 });
