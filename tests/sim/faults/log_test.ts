@@ -93,10 +93,13 @@ Deno.test("log: a node whose join is still under way at a health check logs no e
     return world.complete(Node.start(options, world.environment(`m${machine}`)));
   };
   await start(1);
-  world.network.partition(["m1"], ["m2"]); // the request to join hangs until the network heals
   await start(2);
-  await world.runFor(LOOK_MS + 500);
-  world.network.heal();
+  // Before a node asks to join, it saves the address of the cluster. A slow disk makes this last beyond the check.
+  const { faults } = world.disk("m2");
+  const healthy = { ...faults };
+  Object.assign(faults, { syncMinMs: 1.1 * LOOK_MS, syncMaxMs: 1.1 * LOOK_MS });
+  await world.runFor(1_000);
+  Object.assign(faults, healthy);
   await world.runFor(60_000);
   assertEquals(errors, []);
 });
