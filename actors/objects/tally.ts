@@ -17,10 +17,10 @@
  * The rule: the number is the youngest value that was set, plus all increments that no client knew when it set or
  * deleted the counter. If that value was deleted, it counts as 0. If it is not a number, the increments have no effect.
  *
- * A store has a new actor id after each start, so tallies would grow for ever. When all replicas are equal, the
- * increments of all actors are added up in a single entry ({@link shortened}). If an actor without an entry increments
- * the counter, its sum begins at 0. This loses nothing: the gap rule (`object.ts`) guarantees that its earlier
- * increments were added up, or that a client had seen them when it set the counter.
+ * An actor is a node that writes, named by an id that changes at every start. So tallies would grow for ever. When all
+ * replicas are equal, the increments of all actors are added up in a single entry ({@link shortened}). If an actor
+ * without an entry increments the counter, its sum begins at 0. This loses nothing, because a node always builds on the
+ * last version that it wrote: if its entry is gone, its earlier increments were added up or reset by a client.
  */
 
 import { decodeUtf8, encodeUtf8, equalBytes } from "../runtime/bytes.ts";

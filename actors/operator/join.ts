@@ -134,7 +134,10 @@ export async function rejoin(self: Operator, known: string): Promise<void> {
   refuseWrites(self, { by: known, code, message });
 }
 
-/** How often a node checks whether its address still belongs to a member of another cluster. */
+/**
+ * A node that is started with the wrong directory is not the member that its cluster expects at this address. It then
+ * refuses writes, and asks the cluster at this interval whether that member was removed or replaced.
+ */
 const LOOK_AGAIN_MS = 15_000;
 
 /**

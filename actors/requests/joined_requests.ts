@@ -7,8 +7,8 @@
  *
  * The idea: a node sends such requests one after the other. While one is under way, the others wait. Of those that
  * wait, only the latest is sent, and its outcome answers them all. This is correct, because the latest request begins
- * after all of them have arrived: a read misses no write that was acknowledged before, and a write would replace the
- * earlier ones anyway.
+ * after all of them have arrived. So a read misses no write that was acknowledged before. Writes are combined only if
+ * they overwrite whatever the key has, like Redis's `SET`. Sent in order, only the latest of them would remain anyway.
  */
 
 import { equalBytes } from "../runtime/bytes.ts";

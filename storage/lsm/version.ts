@@ -60,7 +60,7 @@ export interface Edit {
   readonly storeId: StoreId;
   readonly added: readonly { readonly level: number; readonly table: TableMeta }[];
   readonly removed: readonly number[];
-  /** The dropped partitions, each with a cutoff (`line`). A partition is ignored in tables with `age <= line`. */
+  /** The dropped partitions. `line` is the number of the last memtable whose data the drop removes. */
   readonly drops: readonly (readonly [partition: number, line: number])[];
   /** Numbers of tables in which damage was found. They are replaced by new tables, at the latest at the next start. */
   readonly damaged: readonly number[];
