@@ -1,10 +1,10 @@
 /**
  * The configuration of a node, as one table.
  *
- * Each row describes one field: its path in the file, the values that it accepts, its default and a line of help.
- * The flag, the variable and the row in the manual are derived from it. For example, `quorum.n` is also
- * `--quorum-n` and `DENAMO_QUORUM_N`. Flags take precedence over variables, variables over the file, and the file
- * over the defaults. The configuration files of RLDB, a Rust project, are accepted, too.
+ * Each row describes one field: its path in the file, the values that it accepts, its default and a line of help. The
+ * field's command-line flag, environment variable and entry in the manual are derived from the row. For example,
+ * `quorum.n` is also `--quorum-n` and `DENAMO_QUORUM_N`. Flags take precedence over variables, variables over the file,
+ * and the file over the defaults. The configuration files of RLDB, another key-value store, are accepted, too.
  */
 
 import { CONFLICT_POLICIES } from "../actors/objects/conflicts.ts";

@@ -1,5 +1,5 @@
 /**
- * The lines of an exported cluster. Each line is a JSON object with a key and all its values:
+ * The file format for exporting a cluster's data. Each line is a JSON object with a key and all its values:
  *
  *     {"key":"user:1","values":[{"value":"ann"}]}
  *     {"key":"session:7","values":[{"value":"old","expiresMs":1767225600000},{"value_base64":"/wA="}]}

@@ -6,12 +6,13 @@
  * the removed value (bitcask #82 in `tests/FAULTS.md`).
  *
  * This cleaner always takes the oldest segment. It appends the live records of this segment to the log again, and
- * removes the segment when the copies are durable. So the last record of a key is always the valid one. Removals are
- * not copied, because no older segment can still have the removed value.
+ * removes the segment when the copies are durable. Overwritten records are never copied, so the last record of a key in
+ * the log is always its current one. Removals are not copied either, because no older segment can still have the
+ * removed value.
  *
- * The cleaner also copies segments without dead records. But it begins only when more than half of the log is dead. So
- * in the long run each byte is written at most twice (Rosenblum and Ousterhout, "The Design and Implementation of a
- * Log-Structured File System", 1992, section 3.4).
+ * The oldest segment is copied even if it has no dead records. But cleaning begins only when more than half of the log
+ * is dead, so it frees more bytes than it copies. So on average each byte is written at most twice (Rosenblum and
+ * Ousterhout, "The Design and Implementation of a Log-Structured File System", 1992, section 3.4).
  *
  * @module
  */

@@ -102,7 +102,7 @@ export interface Damage {
  *
  * - `poisoned`: a write or a sync failed. The engine writes nothing more until a new process opens the store.
  * - `full`: no disk space is left. `exhausted`: no file descriptor or no memory is left. The engine recovers from both
- *   by itself ({@link passes}).
+ *   by itself; {@link passes} tests for these two codes.
  * - `corrupt`: data on disk is damaged or missing. `io`: the disk failed in another way.
  * - `closed`: the engine has been closed.
  * - `overloaded`: too many bytes wait to be written; try again later.

@@ -2,10 +2,11 @@
  * One read of a key: R replicas must answer (Dynamo, section 4.5). Client reads use this, and so do writes that must
  * first know what the replicas hold.
  *
- * While the replicas agree, it would be a waste of time to ask all N of them. So only R are asked: this node if it is a
- * replica, and the others in turn. The rest is asked if an answer is late or missing. It is also asked if the answers
- * differ, because then other replicas may be stale, too. If any member seems to be away, all replicas are asked at
- * once. An answer is late if it takes much longer than usual: see `Nodes.patienceMs`.
+ * While the replicas agree, it would be a waste of time to ask all N of them. So only R are asked at first. This node
+ * is one of them if it is a replica, and the choice of the others rotates from read to read. The remaining replicas are
+ * asked if an answer is late or missing. They are also asked if the answers differ, because then they may be stale,
+ * too. If any member seems to be away, all replicas are asked at once. An answer is late if it takes much longer than
+ * usual: see `Nodes.patienceMs`.
  *
  * If replicas are away and the read is sloppy, the nodes that may hold hints for these replicas are asked, too.
  */

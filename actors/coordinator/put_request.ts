@@ -15,8 +15,9 @@
  *      which covers every write that was acknowledged before (while R + W > N and quorums are strict).
  *    - Another coordinator may have made the write already. If a replica knows the request id, the existing version
  *      is read and replicated, and no second version is created.
- *    - This node seems to reach fewer than W nodes. If fewer than R replicas answer, it creates no version, because
- *      the client's retry could create a second one at another node.
+ *    - This node seems to reach fewer than W nodes, so the write would probably fail. The read tests this: if fewer
+ *      than R replicas answer, this node creates no version. If it created one, the client's retry at another node
+ *      could create a second version of the same write.
  *  - `catching-up`: the client has seen versions that the local replica lacks. The replica first fetches them.
  *
  * A write that increments a number or changes an expiry time must not be made twice. So if a node may have created the
@@ -365,10 +366,10 @@ export class PutUnderWay {
   }
 
   /**
-   * Fetches versions that the client has seen, but this node lacks, from the other replicas. This happens before the
-   * new version is created, because a replica detects a duplicate write only if it has stored the original
-   * (`object.ts`, "Retries"). Otherwise a late retry of an overwritten write would bring its value back until the next
-   * repair.
+   * Fetches versions that the client has seen, but this node lacks, from the other replicas. The new version will
+   * overwrite them. The replica must hold them first, so that it can record their request ids as overwritten
+   * (`object.ts`, "Retries"). Without these ids, a late retry of an overwritten write would look like a new write, and
+   * would bring the old value back until the next repair.
    */
   #catchUp(): void {
     this.coordinator.renew(this); // a new request number: late answers without values are ignored

@@ -3,10 +3,11 @@
  *
  * If every node pinged every other node, each round would take n^2 messages, and a single bad link would be enough for
  * a node to believe that a member has failed. So nodes gossip (Dynamo, section 4.8; Demers et al., "Epidemic
- * Algorithms", 1987). In each round, a node raises its heartbeat and sends rumours to a few members (`pick_peers.ts`),
- * which answer with newer rumours. A member whose heartbeat does not rise for too long becomes suspect
- * (`failure_detector.ts`), and later down. A member that hears that it is suspected raises its incarnation, which
- * overrides the suspicion (SWIM: Das, Gupta and Motivala, 2002, section 4.2).
+ * Algorithms", 1987). A rumour is a report about one member: its heartbeat counter, and whether it is alive. In each
+ * round, a node raises its own heartbeat and sends rumours to a few members (`pick_peers.ts`), which answer with newer
+ * rumours. A member whose heartbeat does not rise for too long becomes suspect (`failure_detector.ts`), and later down.
+ * A member that hears that it is suspected raises its incarnation, which overrides the suspicion (SWIM: Das, Gupta and
+ * Motivala, 2002, section 4.2).
  *
  * A message has limited room, so a round costs the same in a cluster of any size. It is filled in this order:
  * 1. the sender's rumour about itself;
@@ -16,16 +17,19 @@
  * 5. heartbeats, the freshest first: with 1,000 members, news then arrives nearly twice as often as in a fixed order.
  *    An answer leaves out what the receiver has just sent.
  *
- * Rumours about one member are ordered by start number (how often its process has started), boot id, incarnation,
- * heartbeat, and liveness. The greatest one wins, so the order of arrival does not matter. A later heartbeat overrides
- * a suspicion. So when a node that was cut off comes back and suspects all members, the others ignore it.
+ * Rumours about one member are ordered by start number (how often its process has started), boot id (a random id of
+ * that start), incarnation, heartbeat, and liveness. The greatest one wins, so the order of arrival does not matter. A
+ * later heartbeat overrides a suspicion. So when a node that was cut off comes back and suspects all members, the
+ * others ignore its suspicions, because they know later heartbeats.
  *
- * A node may hear a rumour about itself with another boot id, and with the same or a higher start number. If an older
- * copy of its disk was put back, the node continues with a higher start number. If its disk was copied to a second
- * node, both raise their start numbers in turn, and the first one that sees this must stop (`isFenced`).
+ * A node may hear a rumour about itself with another boot id, and with the same or a higher start number. The node then
+ * raises its start number above the rumour's. If the cause was a disk restored from an older copy, this ends the
+ * conflict. But if the disk was copied to a second running node, that node raises its number, too. A node that sees the
+ * other process raise its number must stop (`isFenced`).
  *
  * While a node is paused (SIGSTOP, garbage collection, a suspended machine), it hears from no member, although they are
- * alive. So silence is measured in attended time: a long gap between two calls counts as one round.
+ * alive. So silence is measured in "attended time", which leaves out such pauses: a long gap between two calls into
+ * this module counts as only one round.
  */
 
 import type { ProcessStart } from "./facts.ts";

@@ -7,9 +7,10 @@
  * crash on either side could lose it. The handoff saves no state, so after a crash it sends some hints again. That does
  * no harm (FAULTS 59).
  *
- * A hint is also deleted if its recipients say that it may be older than a collected tombstone. Tombstones are
- * collected only when no member keeps older hints (`actors/repair/collector.ts`). So this hint was delivered long ago,
- * and exists only because this node's directory was restored from an old copy.
+ * A hint is also deleted if its recipients refuse it because it may be older than a garbage-collected tombstone. This
+ * loses no write, because tombstones are collected only after all older hints were delivered
+ * (`actors/repair/collector.ts`). The hint exists again only because this node's directory was restored from an old
+ * copy.
  *
  * If the target no longer owns the partition, the hint goes to all current owners. If some of them are away, a separate
  * hint is kept for each of them, and the original hint is deleted.

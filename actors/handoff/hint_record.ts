@@ -7,9 +7,9 @@
  * to it. Instead, the hints for each target have a partition of the engine for themselves, which is called a slot. The
  * `partition` in the record is the one that the object belongs to in the ring.
  *
- * The stamp is the round of tombstone collection in which the object was read or created. It shows whether the hint may
- * be older than a collected tombstone (`actors/replica_store/collection.ts`). A merged object has the lowest stamp of
- * its parts.
+ * Tombstones are garbage-collected in numbered rounds. The stamp is the number of the round in which the object was
+ * read or created. It shows whether the hint may be older than a collected tombstone, and so could bring a deleted
+ * value back (`actors/replica_store/collection.ts`). A merged object has the lowest stamp of its parts.
  */
 
 import { fromHex, putU16, putU64, toHex, u16At, u64At } from "../runtime/bytes.ts";

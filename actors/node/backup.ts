@@ -2,9 +2,10 @@
  * Makes a backup of a node while the node serves.
  *
  * A restored backup lacks the writes that the node has acknowledged, and the votes that it has given, since the backup
- * was made. The other members notice that only if the node has started again since then (`starts.ts`). So the journal
- * in a backup says that the backup may be out of date. A node that starts with it does not vote. It fetches all data
- * from the other members, and until then its answers do not count for reads.
+ * was made. The other members cannot always detect this: they notice an old copy only if it lacks a start of the node's
+ * process that they know of (`starts.ts`). So the backup itself is marked as possibly out of date, in its copy of the
+ * node's journal. A node that starts from a backup does not vote on membership changes. Its answers do not count for
+ * reads until it has fetched all data from the other members.
  *
  * Files that no longer change are copied as hard links, which costs neither time nor space. For a backup on another
  * file system, the node first makes such links beside its data, and then copies the linked files.

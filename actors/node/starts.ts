@@ -1,9 +1,10 @@
 /**
  * Remembers the starts of the members' processes. Each start has a number that grows, and a random boot id.
  *
- * The problem: an older copy of a node's disk is put back. It does not show that the node has acknowledged writes and
- * given votes since then. The naive attempt: every member remembers the start number of a node, and refuses lower
- * numbers. But if the node starts several times before it reaches a member, its number grows past the remembered one.
+ * The problem: an older copy of a node's disk is put back. The node has then forgotten the writes that it acknowledged
+ * and the votes that it gave after the copy was made, and does not know this. The naive attempt: every member remembers
+ * the start number of a node, and refuses lower numbers. But if the node starts several times before it reaches a
+ * member, its number grows past the remembered one.
  *
  * The idea: a node saves the boot ids of its starts, and sends them in each handshake. Before a member accepts the
  * node, it saves the boot id of the node's current start. If this boot id is missing in a later handshake, the member

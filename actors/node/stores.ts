@@ -50,8 +50,9 @@ export interface StoreParts {
 }
 
 /**
- * Opens the store with the node's own data. `lossy`: acknowledged writes may be missing. `isSerious`: any acknowledged
- * write may be missing, not only the last ones before a crash. `outdated`: the partitions whose copies may be outdated.
+ * Opens the store with the node's own data. In the result, `lossy` means that acknowledged writes may be missing.
+ * `isSerious` means that the loss may affect writes of any age, not only the last ones before a crash. `outdated` lists
+ * the partitions whose copies may be outdated.
  *
  * @throws {Error} when the directory has data of another engine, or does not say to which node its data belongs
  */

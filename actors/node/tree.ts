@@ -2,8 +2,8 @@
  * The supervision tree of a node: its actors, in the order in which they start. They stop in reverse order.
  *
  * If an actor crashes, only this actor is restarted. It gets its state from the disk and from the actors that start
- * before it. Only the gossiper keeps its state in memory, because its heartbeat counter must never decrease. After too
- * many restarts, the process ends.
+ * before it. The gossiper is the exception: its state in memory survives the restart, because its heartbeat counter
+ * must never decrease. After too many restarts, the process ends.
  */
 
 import type { AnyActorSpec, SupervisorSpec } from "../runtime/mod.ts";

@@ -7,7 +7,8 @@
  * members find that out. A client may still have a context with a removed clock entry. That context stays valid,
  * because the client's next write adds the entry to the object again.
  *
- * A busy key is written again while the members find that out. It loses only the history that it had when they began.
+ * A key may be written again while the members check for older copies. Then only the history that the key had at the
+ * start of the check is removed.
  */
 
 import { counterOf } from "./clock.ts";

@@ -1,7 +1,8 @@
 /**
- * Most objects are simple: they have one version, which is a value without options, and a short history. A replica
- * checks such an object without decoding it, because decoding takes longer than storing. If a client has replaced the
- * only version of a simple object, the replica need not merge the old and the new object, either.
+ * Most objects are simple: they hold a single value, no optional fields such as an expiry time, and little metadata
+ * about earlier writes. This module has two shortcuts for them. A replica validates a simple object without decoding
+ * it, because decoding takes longer than storing. And if a new object just overwrites the only value of the stored
+ * object, the replica stores the new object without a merge.
  */
 
 import { u16At, u32At, u64At } from "../runtime/bytes.ts";

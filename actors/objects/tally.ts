@@ -5,10 +5,10 @@
  * Both write 11. If one value wins, an increment is lost. If the two values are added up, the 10 counts twice.
  *
  * The idea: an increment does not change the value. It only changes the tally, a list that is stored with the value. It
- * has an entry for each actor that has incremented the key, with the sum of all its increments. Only the actor itself
- * changes its entry. So if two copies of an entry differ, the newer one is right, and two tallies can be joined in any
- * order (a PN-counter: Shapiro, Preguiça, Baquero, Zawirski 2011, "Conflict-Free Replicated Data Types", section 3.1).
- * The number that a reader gets is the value plus the sums of all entries.
+ * has an entry for each actor (a writing node) that has incremented the key, with the sum of all its increments. Only
+ * the actor itself changes its entry. So if two copies of an entry differ, the newer one is right, and two tallies can
+ * be joined in any order (a PN-counter: Shapiro, Preguiça, Baquero, Zawirski 2011, "Conflict-Free Replicated Data
+ * Types", section 3.1). The number that a reader gets is the value plus the sums of all entries.
  *
  * A client may also set or delete a counter. Then all increments that the client had seen must no longer count, and
  * concurrent increments still count. So the new version copies the entries that it replaces, and stores with each sum
@@ -17,10 +17,11 @@
  * The rule: the number is the youngest value that was set, plus all increments that no client knew when it set or
  * deleted the counter. If that value was deleted, it counts as 0. If it is not a number, the increments have no effect.
  *
- * An actor is a node that writes, named by an id that changes at every start. So tallies would grow for ever. When all
- * replicas are equal, the increments of all actors are added up in a single entry ({@link shortened}). If an actor
- * without an entry increments the counter, its sum begins at 0. This loses nothing, because a node always builds on the
- * last version that it wrote: if its entry is gone, its earlier increments were added up or reset by a client.
+ * A node gets a new actor id at every start, so tallies would grow for ever. To prevent that, all entries are replaced
+ * by a single entry with their total when all replicas are equal ({@link shortened}). If an actor without an entry
+ * increments the counter, its sum begins at 0. This loses no earlier increment of that actor. The actor's own copy of
+ * the object includes all its writes, so its entry can be missing only if its increments are in the total, or a client
+ * has reset them.
  */
 
 import { decodeUtf8, encodeUtf8, equalBytes } from "../runtime/bytes.ts";
@@ -255,8 +256,9 @@ export function tallyEntries({ tally }: Sibling): number {
  * and marks the writers' own entries as already counted. These marks prevent double counting in a merge with an owner
  * that has not compacted yet. The second call, after all owners have made the first, removes the marked entries.
  *
- * A client may set the counter with a context from before the compaction. If that context has only some of the summed
- * increments, the whole sum is added to the new value. So no increment is lost.
+ * A client may set the counter with a context from before the compaction. Normally that resets the increments that the
+ * client has seen. But if it has seen only some of the summed increments, the sum cannot be split, and all of it is
+ * added to the new value. The counter may then keep increments that were reset, but it loses none.
  */
 export function shortened(sibling: Sibling): Sibling {
   const { tally: _, ...rest } = sibling;

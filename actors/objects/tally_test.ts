@@ -415,3 +415,29 @@ Deno.test("counter: an increment of an expired counter stays if another node del
   world.exchange();
   assertEquals(world.replicas.map((replica) => world.shown(replica)), ["1", "1", "1", "1"]);
 });
+
+Deno.test("counter: of two values that were set in the same millisecond, the same one wins in either order", () => {
+  const sibling = (text: string, expiresMs?: number) => {
+    const value = encodeUtf8(text);
+    const dot = { actor: "aa".repeat(16), counter: 1 };
+    const write = {
+      context: EMPTY_CLOCK,
+      value,
+      crc32c: crc32c(value),
+      requestId: "bb".repeat(16),
+      wallMs: 7,
+    };
+    const created = createVersion(null, { ...write, dot, expiresMs });
+    assert(created.ok);
+    return created.object.siblings[0]!;
+  };
+  for (
+    const [a, b] of [[sibling("1"), sibling("2")], [sibling("1", 50), sibling("1", 60)], [
+      sibling("1", 50),
+      sibling("1"),
+    ]]
+  ) {
+    assertEquals(counted([a!, b!]), counted([b!, a!]));
+  }
+  assertEquals(counted([sibling("1", 50), sibling("1", 60)]).expiresMs, 60, "the later expiry time wins");
+});

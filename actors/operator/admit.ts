@@ -1,8 +1,8 @@
 /**
  * Joining a cluster, on the side of the member that a new node asks. This member plans the next ring, and the members
- * vote on it (`actors/ring_manager/commit.ts`). If no member holds data, this vote completes the join, and all members
- * refuse client writes until it has ended. Otherwise the vote starts a change in which partitions move
- * (`actors/ring_manager/moves.ts`).
+ * vote on it (`actors/ring_manager/commit.ts`). If no member holds data, no partition has to move, and this one vote
+ * completes the join. The members then refuse client writes during the vote, so that they stay empty. If the cluster
+ * holds data, the vote only starts the move of partitions to the new node (`actors/ring_manager/moves.ts`).
  */
 
 import type { ReplicaStoreProtocol } from "../replica_store/protocol.ts";

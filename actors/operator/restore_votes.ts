@@ -3,11 +3,12 @@
  *
  * A restored member may have forgotten a vote that it gave after the backup, so it does not vote any more. If most
  * members were restored, no membership change can get a majority. Restored members may vote again if all members answer
- * and have the same ring. Then the next vote finds every earlier vote that one of them remembers. But a node that
- * joined after the backups were made may remember other votes, and the restored members do not know that node. Only
- * people can know that no such node is running, so they must give this command.
+ * and have the same ring. Then the next Paxos round learns of every earlier vote that any member remembers. But a node
+ * that joined after the backups were made may remember other votes, and the restored members do not know that node.
+ * Only an administrator can know that no such node is running, so voting resumes only on an administrator's command.
  *
- * The command is refused while a majority still votes. Then each member that does not vote can be replaced.
+ * The command is refused if a majority of the members can still vote. That majority can change the membership, so the
+ * administrator should replace the restored members instead (`denamo replace`).
  */
 
 import type { NodeId } from "../objects/ids.ts";

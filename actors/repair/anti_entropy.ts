@@ -4,8 +4,9 @@
  * stand-in is lost together with its hints, or if a disk damages a record that nobody reads.
  *
  * In each round this node asks every other owner for the digests of the partitions that they share. If a digest differs
- * from its own, the two owners exchange the objects that differ (`exchange.ts`), one partition at a time. This repairs
- * both of them. Still, each owner makes its own comparisons, because it must know when its copy was last complete.
+ * from its own, the two owners exchange the objects that differ (`exchange.ts`), one partition at a time. An exchange
+ * repairs both owners. Still, both of them compare, because each reports in its status when it last compared each
+ * partition.
  *
  * While clients write to a partition, its digests nearly always differ, because some write has reached only one owner
  * so far. An exchange would find just these writes. So owners exchange such a partition only every {@link BUSY_MS}, or

@@ -4,10 +4,10 @@
  * Background work calls {@link Budget.spend} before it transfers bytes, and continues when the promise resolves. These
  * promises resolve in the order of the calls. An operator can limit or pause background work.
  *
- * If client requests take too long, the rate is halved. Otherwise it is raised in small steps, as in congestion
- * control. If several nodes slow each other down, their rates become about equal (Chiu and Jain 1989, "Analysis of the
- * Increase and Decrease Algorithms for Congestion Avoidance in Computer Networks"). The rate never drops to zero,
- * because repairs have to finish some day.
+ * The budget is a rate of bytes per second. If client requests take too long, this rate is halved. Otherwise it is
+ * raised in small steps, as in congestion control. If several nodes slow each other down, their rates become about
+ * equal (Chiu and Jain 1989, "Analysis of the Increase and Decrease Algorithms for Congestion Avoidance in Computer
+ * Networks"). The rate never drops to zero, because repairs have to finish some day.
  */
 
 import type { Clock, Timer } from "../runtime/environment.ts";

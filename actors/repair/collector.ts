@@ -7,32 +7,34 @@
  *
  * The naive attempts: remove tombstones after some days (Cassandra's `gc_grace_seconds`). Then a node that was away for
  * longer brings deleted values back. Or remove a tombstone when all owners have it (Riak's `delete_mode`). But a
- * stand-in may still have a hint, and send the value back later, or the tombstone. A tombstone that comes back may even
+ * stand-in may still have a hint, and later send back the value or the tombstone. A tombstone that comes back may even
  * delete a new value that got the same version (Riak's doomstone).
  *
  * The idea: the members collect tombstones in numbered rounds. Every object travels with a stamp: the number of the
  * last round that the sender had announced when it read or created the object. Members announce round E only when all
- * owners hold the tombstone. Once all members refuse stamps lower than E, no value that the tombstone deleted can
- * arrive, and the tombstone can be removed. The member with the lowest id leads the rounds. The steps are:
+ * owners hold the tombstone. So any remaining copy of the deleted value was read earlier, and has a stamp lower than E.
+ * Once all members refuse such stamps, the value cannot come back, and the tombstone can be removed. The member with
+ * the lowest id leads the rounds. The steps are:
  *
  * 1. **list.** The first owner of each partition asks all owners for the hashes of keys that hold nothing but
  *    tombstones. It lists the keys whose hashes are the same everywhere and on disk.
  * 2. **announce.** All members announce round E. From now on, E is the stamp of all objects that they read or create.
  * 3. **wait.** The leader waits until all earlier requests and their retries have ended. Otherwise replicas would
  *    refuse these requests for their old stamp, or, once the tombstone is gone, mistake a retry for a new write.
- * 4. **close.** Every hint store confirms that it has no hints with a lower stamp, and accepts none from now on. If one
- *    has such a hint, the round ends, because the key's owner would refuse this acknowledged write after the next step.
+ * 4. **close.** Every hint store confirms that it has no hints with a lower stamp, and accepts none from now on. If a
+ *    store has such a hint, the round is abandoned: after step 5 the owner would refuse this acknowledged write.
  * 5. **seal.** Every replica store refuses objects with a lower stamp.
  * 6. **collect.** The first owner of each partition asks all owners to remove the listed keys. Keys that have changed
  *    since step 1 stay.
  *
  * All members must take part in all steps, with the same ring and with complete stores. If a store restarts or loses
- * data during the round, the round ends, which does no harm. While a member does not answer, no tombstones are
+ * data during the round, the round is abandoned, which does no harm. While a member does not answer, no tombstones are
  * collected, until it returns or is removed (FAULTS 61).
  *
- * Objects with a value contain old clock entries and ids of replaced requests, which are needed only while older copies
- * exist (`objects/history.ts`). The same rounds remove them, and the value stays. A key that has changed since step 1
- * loses those that it had then. `refiller.ts` handles old copies in a restored directory or a damaged store.
+ * Keys that are not deleted also accumulate metadata that is needed only while older copies exist: old version vector
+ * entries, and the request ids of replaced writes (`objects/history.ts`). The same rounds remove this metadata and keep
+ * the value. If such a key has changed since step 1, it loses only the metadata that it had in step 1. `refiller.ts`
+ * handles old copies in a restored directory or a damaged store.
  */
 
 import type { HintStoreProtocol } from "../handoff/protocol.ts";

@@ -2,9 +2,9 @@
  * The expirer deletes values that have expired (`actors/replica_store/expiry.ts` finds them).
  *
  * It sends the same delete as a client that has read the expired values, so the value of a concurrent write stays. The
- * delete has the write time of the expired value. So the concurrent value counts as newer, and readers who want only
- * the newest value get it. The delete also has the expiry time of the expired value. So if another node increments an
- * expired counter before it receives the delete, the merged counter still counts as expired.
+ * tombstone keeps the write time of the expired value. So the concurrent value counts as newer than the tombstone, and
+ * readers who want only the newest version get the value. The tombstone also keeps the expiry time. This matters for
+ * counters: if the delete misses an increment that was made before the expiry, the merged counter is still expired.
  */
 
 import type { CoordinatorProtocol, OriginProtocol } from "../coordinator/protocol.ts";

@@ -9,14 +9,14 @@
  *   node has to read all of it to list them.
  * - Here, a leaf covers a range of the key order, so its keys are found by a short scan.
  *
- * Both replicas must cut the key order at the same places, although neither knows the other's keys. If a leaf ended
- * after every 32nd key, one additional key would move all later cuts. So the keys themselves decide: a leaf ends after
- * a key whose hash is divisible by {@link LEAF_KEYS}. An additional key then divides at most one leaf. This is called
- * content-defined chunking (Manber 1994, "Finding Similar Files in a Large File System"; for trees: Auvolat and Taïani
- * 2019, "Merkle Search Trees").
+ * Both replicas must end their leaves at the same keys (the cuts), although neither knows the other's keys. If a leaf
+ * ended after every 32nd key, one additional key would move all later cuts. So the keys themselves decide: a leaf ends
+ * after a key whose hash is divisible by {@link LEAF_KEYS}. An additional key then divides at most one leaf. This is
+ * called content-defined chunking (Manber 1994, "Finding Similar Files in a Large File System"; for trees: Auvolat and
+ * Taïani 2019, "Merkle Search Trees").
  *
- * The digest of a leaf is a sum (`digest.ts`). So a write costs one subtraction and one addition, and the digest of a
- * range is the sum of its leaves: no inner nodes are stored.
+ * The digest of a leaf is the sum of the hashes of its objects (`digest.ts`). So a write costs one subtraction and one
+ * addition, and the digest of a range is the sum of its leaves: no inner nodes are stored.
  *
  * The tree is built from the stored data by a survey, page by page, while writes go on. {@link HashTree.survey} says
  * where to read next, and {@link HashTree.learn} takes the keys that were read.
@@ -24,10 +24,11 @@
  * - Between reading a page and passing its keys to `learn`, the store must not accept writes.
  * - If a page ends inside a leaf, the keys that were read become a leaf with a provisional end. That end disappears
  *   when the following keys are learned.
- * - To divide a leaf, its keys must be read again. So a leaf is divided at a new cut only if it has {@link MOST_KEYS}
- *   keys. Until then, two replicas may have different cuts. They compare the ranges between the cuts that both have.
- * - New keys often ascend, because they contain times or serial numbers. If the greatest key so far is a cut, the last
- *   leaf ends there and an empty one begins. Then nothing has to be read.
+ * - To divide a leaf, its keys must be read again. So a new key that qualifies as a cut divides its leaf only when the
+ *   leaf has grown to {@link MOST_KEYS} keys. Until then, two replicas may have different cuts. They compare the ranges
+ *   between the cuts that both have.
+ * - New keys often ascend, because they contain times or serial numbers. If a new key is the greatest so far and
+ *   qualifies as a cut, the last leaf ends there at once. The next leaf is empty, so nothing has to be read.
  *
  * A leaf needs about 200 bytes of memory, or 6 to 7 bytes for each key.
  */

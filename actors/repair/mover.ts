@@ -1,9 +1,10 @@
 /**
  * The mover proposes the steps of a membership change, one after the other, until the change is complete.
  *
- * The next step follows from the ring and from the reports of the members (`actors/ring_manager/moves.ts`), so any
- * member can propose it. The first member in the ring that is believed to be alive does so. If two members both believe
- * that they are the first, they propose the same ring, or one of them loses the vote. `refiller.ts` copies the data.
+ * Each step is a new ring, on which the members vote. The next step follows from the current ring and from the reports
+ * of the members (`actors/ring_manager/moves.ts`), so any member can propose it. The first member in the ring that is
+ * believed to be alive does so. If two members both believe that they are the first, they propose the same ring, or one
+ * of them loses the vote. `refiller.ts` copies the data.
  */
 
 import type { ActorContext, ActorSpec } from "../runtime/mod.ts";

@@ -9,8 +9,8 @@
  * A node is `sure` if it knows that these numbers are up to date. If it is not sure, it copies them from a member that
  * is sure, or else asks all members. While it waits for the numbers:
  *
- * - A node that has just joined accepts objects. But it does not create versions for other owners in its hint store,
- *   because they would get too low a stamp.
+ * - A node that has just joined accepts objects. But it does not create new versions as a stand-in for other owners:
+ *   its `announced` may be too low, so the owners might refuse these versions later.
  * - A node that may have been started from an old copy of its directory accepts no objects.
  */
 

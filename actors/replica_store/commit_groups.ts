@@ -2,9 +2,10 @@
  * Acknowledges writes in groups. All writes that wait for the same sync of the disk share one promise of the engine
  * (DeWitt et al., "Implementation Techniques for Main Memory Database Systems", 1984).
  *
- * If a group fails, reads still return its records, although these may be missing on the disk. So if a client repeats
- * one of these writes, the store writes the record again before it acknowledges the write. This is no longer necessary
- * when a later group has become durable, because then the earlier records are durable, too.
+ * Normally the store acknowledges a repeated write without writing again, because it already has the record. But if a
+ * group fails, reads still return its records, although these may be missing on the disk. So after a failure, the store
+ * writes the record of a repeated write again. This is no longer necessary when a later group has become durable,
+ * because then the earlier records are durable, too.
  */
 
 import { type Engine, EngineError } from "../../storage/engine.ts";

@@ -1,13 +1,15 @@
 /**
  * The incomplete partitions of a replica store: those that may lack writes which the store once acknowledged.
  *
- * While a partition is refilled, the store may restart without its data, the partition may lose more data, or a new
- * ring may name other owners to fetch from. Each of these events gives the partition a new random loss id. A refill
- * marks the partition as complete only if this id has not changed since the refill began.
+ * An incomplete partition is refilled from the other owners. Meanwhile the store may restart without its data, the
+ * partition may lose more data, or a new ring may name other owners to fetch from. Each of these events gives the
+ * partition a new random loss id. A refill marks the partition as complete only if this id has not changed since the
+ * refill began.
  *
  * When the ring changes, this node may have to copy partitions from other nodes. These partitions are called awaited.
- * They are fetched in the same way, but do not count as incomplete. Usually, this node does not own them yet. But if a
- * partition gets fewer owners, each remaining owner copies it from all former owners, and serves reads meanwhile.
+ * They are fetched like incomplete partitions, but are counted separately, because no data was lost. Usually this node
+ * does not own an awaited partition yet. The exception is a partition that gets fewer owners: each remaining owner
+ * copies it from all former owners, and keeps serving reads meanwhile.
  */
 
 import type { Ring } from "../ring_manager/ring.ts";

@@ -2,9 +2,9 @@
  * A coordinator's requests to the replicas of a key, and their answers. `net/PROTOCOL.md`, "Replicas", explains the
  * layouts.
  *
- * These requests have no reply. The store sends its answer to the coordinator as a separate message
- * (`actors/coordinator/protocol.ts`). The receiver takes the sender's id from the connection and not from the message,
- * so that no node can pretend to be another one.
+ * These requests do not use the reply mechanism of the actor runtime. Instead, the store sends its answer to the
+ * coordinator as a separate message (`actors/coordinator/protocol.ts`). The receiver takes the sender's id from the
+ * connection and not from the message, so that no node can pretend to be another one.
  */
 
 import {

@@ -5,7 +5,8 @@
  * from the other owners. A copy is **outdated** if it may hold values that were deleted since (`outdated.ts`). It
  * accepts no writes, and the store sends nothing from it, until the refiller replaces it or accepts it as it is.
  *
- * Whenever the store may have lost versions that it created, it takes a new actor id (`object.ts`, "The gap rule").
+ * Whenever the store may have lost versions that it created, it takes a new id in version vectors (its actor id).
+ * Otherwise it might use the same version number twice (`object.ts`, "The gap rule").
  */
 
 import { EngineError } from "../../storage/engine.ts";

@@ -1,14 +1,15 @@
 /**
  * The hash trees of a store: one for each partition that holds any keys. Every write updates the tree. When the store
- * starts, it builds the trees again from the stored records, one slice at a time. This is called a survey.
+ * starts, it builds the trees again from the stored records, one slice of consecutive keys at a time. This is called a
+ * survey.
  *
  * The store reads a slice and adds it to the tree while it handles one message, so that no write comes in between. A
  * slice is small, so that clients do not wait long. Damaged records are left out, as if they did not exist. So if
  * another owner has the object, it finds the difference and sends the object.
  *
- * If the disk damages a record, the tree still contains the hash of the original record. So whenever the store lists
- * keys for another owner, it also corrects the tree. If the tree was wrong although no record is damaged, some code has
- * written a record without updating the tree. Such bugs are counted and shown in `status`.
+ * If the disk damages a record after the tree was built, the tree still contains the hash of the original record. So
+ * whenever the store lists keys for another owner, it also corrects the tree. If the tree was wrong although no record
+ * is damaged, some code has written a record without updating the tree. Such bugs are counted and shown in `status`.
  */
 
 import type { EngineError, ScanOptions } from "../../storage/engine.ts";

@@ -275,3 +275,11 @@ Deno.test("trees: if a listing finds more keys than the hash tree has counted, t
   await settle(sound.trees);
   assertEquals(trees.root(LEFT), sound.trees.root(LEFT));
 });
+
+Deno.test("trees: a listing contains the objects only if they were asked for", async () => {
+  const { trees } = treesOver(await engineOf({ [LEFT]: keysOf(2) }));
+  await settle(trees);
+  const objectsOf = async (withObjects: boolean) =>
+    (await trees.keys({ ...ALL, withObjects })).keys.map(({ object }) => object);
+  assertEquals([await objectsOf(true), await objectsOf(false)], [[OBJECT, OBJECT], [undefined, undefined]]);
+});

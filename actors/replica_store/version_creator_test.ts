@@ -163,3 +163,22 @@ Deno.test("version creator: expiry times use the common clock of the members, an
   assertEquals(await expiryOf({ expiresMs: 7_000 }), 7_000);
   assertEquals(await expiryOf({ value: null, crc32c: 0, ttlMs: 5 }), undefined);
 });
+
+Deno.test("version creator: an overwrite replaces all values of the key, and also works for a new key", async () => {
+  for (const local of [null, objectOf("held")]) {
+    const { written: [object] } = await createAt(local, { replace: true });
+    assertEquals(object!.siblings.map(({ value }) => value), [VALUE]);
+  }
+});
+
+Deno.test("version creator: increments and changes of an expiry time get the common time of the members", async () => {
+  const times: (number | undefined)[] = [];
+  const createVersion: typeof createObject = (local, write) => {
+    times.push(write.nowMs);
+    return createObject(local, write);
+  };
+  for (const write of [{ adds: true }, { ageMs: 5 }, {}]) {
+    await createAt(null, write, { core: { createVersion, decodeSeen } });
+  }
+  assertEquals(times, [2_000, 2_000, undefined]);
+});

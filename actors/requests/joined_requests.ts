@@ -6,9 +6,10 @@
  * this stopped a cluster. Fifty reads of a large value at the same time are as bad.
  *
  * The idea: a node sends such requests one after the other. While one is under way, the others wait. Of those that
- * wait, only the latest is sent, and its outcome answers them all. This is correct, because the latest request begins
- * after all of them have arrived. So a read misses no write that was acknowledged before. Writes are combined only if
- * they overwrite whatever the key has, like Redis's `SET`. Sent in order, only the latest of them would remain anyway.
+ * wait, only the latest is sent, and its outcome answers them all. This is correct for reads: the latest read is sent
+ * after all waiting reads have arrived, so it sees every write that was acknowledged before any of them arrived. Writes
+ * are combined only if they overwrite whatever the key has, like Redis's `SET`. If such writes were all sent in order,
+ * only the value of the latest would remain anyway.
  */
 
 import { equalBytes } from "../runtime/bytes.ts";

@@ -20,9 +20,9 @@
  * - Each member takes between `least` and `most` partitions in total (rule 3).
  * - An arc from a partition to a member costs 0 if the member owned the partition before, and 1 if it did not (rule 4).
  *
- * A greedy algorithm decides how many partitions rule 3 gives to each member. Each partition goes to the member with
- * the lowest value of (2c + 1) / weight, where c is the number of partitions that it has so far. This minimises the sum
- * of c^2 / weight (Federgruen and Groenevelt, "The Greedy Procedure for Resource Allocation Problems", 1986). If
+ * Before the flow is computed, a greedy algorithm decides how many partitions each member gets (rule 3), but not which.
+ * It repeatedly adds one to the count c of the member with the lowest value of (2c + 1) / weight. This minimises the
+ * sum of c^2 / weight (Federgruen and Groenevelt, "The Greedy Procedure for Resource Allocation Problems", 1986). If
  * several members have the same value at the end, the flow chooses among them, so that fewer copies move. This is why
  * each member has a `least` and a `most`.
  *

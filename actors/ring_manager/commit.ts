@@ -20,8 +20,9 @@
  * A proposer whose ring was not chosen makes a new plan from the ring that won. A member saves its {@link Acceptor} on
  * disk before it replies. A ballot contains 16 random bytes, so no ballot is used twice, even if a proposer crashes.
  *
- * When a member leaves, a majority of the remaining members must promise in the vote that begins the change. In the
- * vote that ends it, they need only answer. Without this rule, too few working members might remain for any later vote.
+ * A member may leave only if a majority of the remaining members is alive. Otherwise no later vote could succeed. In
+ * the vote that begins the removal, these members show that they are alive by their promises. In the vote that
+ * completes the removal, any answer counts, even a refusal.
  *
  * # Joins without data
  *

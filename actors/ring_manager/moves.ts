@@ -32,9 +32,9 @@
  * Copying can be cancelled at any moment, because the old owners still get every write.
  *
  * A leaving member remains a member until it has handed over its partitions and its hints, because a hint may be the
- * only copy of a write (`actors/handoff/handoff.ts`). Nothing is copied from a member that is `gone` (by force-remove,
- * or by replace if it does not answer), and no change waits for it. But until the moves are over, a write still needs W
- * acknowledgements, and a `gone` owner gives none.
+ * only copy of a write (`actors/handoff/handoff.ts`). A member is `gone` if an operator has force-removed it, or has
+ * replaced it while it did not answer. Nothing is copied from a `gone` member, and no step waits for it. But W is not
+ * lowered: until the moves are over, a write needs W acknowledgements although a `gone` owner gives none.
  */
 
 import type { NodeId } from "../objects/ids.ts";
@@ -140,7 +140,8 @@ export function isStaying({ change }: Ring, id: NodeId): boolean {
 /**
  * Returns the members that must copy a partition before its owners change. Usually these are the owners being added. If
  * the partition gets fewer owners, or an added owner is permanently lost, all surviving future owners must copy it. If
- * only old owners survive, it returns the lost added owners, which blocks the move.
+ * all future owners are lost but an old owner survives, the result is the lost owners that were to be added. They never
+ * finish copying, so the move is blocked.
  */
 export function receiversOf(ring: Ring, motion: Motion): NodeId[] {
   const { partition, phase, others } = motion;

@@ -236,12 +236,13 @@ type StructOf<F> = Flat<
 >;
 
 /**
- * Fields, one after the other. The field with the name `flags` is not part of the value: it holds the flags of the
- * fields after it. An unknown flag is refused.
+ * Returns the binary layout of an object whose fields are encoded one after the other. The field with the name `flags`
+ * is not part of the value: it holds the flags of the fields after it. An unknown flag is refused.
  *
  * Every request runs this code. A loop over the fields would be several times slower than code written by hand, because
- * V8 optimises a property access only if it always sees the same name. So each struct gets its own functions. Their
- * source contains nothing but the names of the fields.
+ * V8 optimises a property access only if it always sees the same name. So each struct gets its own functions, generated
+ * with `new Function`. This is safe, because only the names of the fields and a bit mask are inserted into their
+ * source.
  */
 export function struct<F extends Fields>(fields: F): Layout<StructOf<F>> {
   const all = Object.keys(fields);

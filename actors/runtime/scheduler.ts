@@ -3,8 +3,8 @@
  * the other.
  *
  * A message may cause further messages: from the connection to the coordinator, to the replica store, and back. A
- * microtask handles all of them before the event loop looks at sockets again. So a single write to a socket sends
- * everything that one turn of the event loop has produced.
+ * microtask handles all of them before the event loop looks at sockets again. So all output that one turn of the event
+ * loop produces for a socket can be sent in a single write.
  *
  * But if actors kept sending messages, no socket would be served. So one turn of the event loop handles at most
  * `LIMITS.messagesPerTurn` messages. To notice when the next turn begins, the scheduler sets a timer of 0 ms.

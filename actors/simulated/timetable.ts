@@ -1,10 +1,11 @@
 /**
  * Creates random timetables of faults.
  *
- * If every kind of fault could occur in every run, a bug that needs many pauses and no restart would never be found. So
- * each run first draws which kinds of faults it has, and how often each kind occurs ("Swarm Testing": Groce, Zhang,
- * Eide, Chen and Regehr 2012). A timetable is plain data and is made before the run. So it can be printed, played
- * again, and reduced to the few faults that a failure needs. Removing one fault does not change the others.
+ * Some bugs appear only if a kind of fault is absent, for example after many pauses without a restart. Runs that mix
+ * all kinds of faults would miss them. So each run first draws which kinds of faults it has, and how often each kind
+ * occurs ("Swarm Testing": Groce, Zhang, Eide, Chen and Regehr 2012). A timetable is plain data and is made before the
+ * run. So it can be printed, played again, and reduced to the few faults that a failure needs. Removing one fault does
+ * not change the others.
  */
 
 import { type Fault, FAULT_KINDS, type FaultKind, FAULTS, MEMBERSHIP } from "./faults.ts";

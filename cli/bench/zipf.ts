@@ -5,7 +5,8 @@
  * The number k, from 1 to n, has a probability proportional to k ** -0.99, as in YCSB. A table of the sums of all
  * probabilities would be slow to extend while keys are added. So this is the method of W. Hörmann and G. Derflinger,
  * "Rejection-inversion to generate variates from monotone discrete distributions" (1996). It draws a point below the
- * curve x ** -0.99 by inverting its integral, and rejects the few points that are above the bars of the distribution.
+ * curve x ** -0.99 by inverting its integral, and rounds x to an integer k. It rejects a few points, so that each k
+ * gets its exact probability.
  */
 
 const EXPONENT = 0.99;

@@ -6,12 +6,12 @@
  *   another node. A resent write keeps its request id and has the flag `again`, which tells the new coordinator to
  *   check whether the write was done already.
  * - A slow read is hedged: it is also sent to a second node, within a budget. Writes are never hedged.
- * - A node that cannot serve a call may be cut off from the rest of the cluster. So the client asks a second node
- *   before the call fails.
+ * - If a node answers that it cannot serve a call, the cause may be a network partition that isolates only this node.
+ *   So the client asks a second node before the call fails.
  * - If there is no other node to ask, the call fails at once, not at its deadline.
  *
- * To save time, a call has no promise and no timer of its own. A single periodic timer checks all calls that are
- * in flight.
+ * To save CPU time, a call has no promise and no timer of its own. A single periodic timer checks all calls that are in
+ * flight.
  */
 
 import type { RingView } from "../../actors/operator/protocol.ts";

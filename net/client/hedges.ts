@@ -1,8 +1,8 @@
 /**
  * Decides when a slow read is also sent to a second node (Dean and Barroso, "The Tail at Scale", 2013).
  *
- * A read is slow if it takes longer than 99 of 100 calls of this client. So about one of 100 reads is sent twice, even
- * if all nodes become slow. A budget limits how many reads are sent twice.
+ * A read is slow if it takes longer than 99 of 100 calls of this client. This threshold rises if all nodes become slow,
+ * so in the long run about one of 100 reads is sent twice. A budget also sets a hard limit on such reads.
  *
  * The time after which a read is slow is estimated with a single number (Ma, Muthukrishnan and Sandler, "Frugal
  * Streaming for Estimating Quantiles", 2013). Every call that takes longer than the estimate raises it, and every other

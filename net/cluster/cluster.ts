@@ -245,10 +245,10 @@ export class Cluster implements AsyncDisposable {
   }
 
   /**
-   * Run a task with the cluster and return its result. In a simulation, time passes only during this call, and faults
-   * happen only until {@link Cluster.heal}. The task may wait only for things that happen in the simulation. It may
-   * take at most `limitMs` (default: an hour), not counting sleeps of a minute or longer. If it fails, the message of
-   * the error also names the seed and the latest faults.
+   * Run a task with the cluster and return its result. In a simulation, time passes only during this call, and the
+   * configured faults are injected until the task calls {@link Cluster.heal}. The task may wait only for things that
+   * happen in the simulation. It may take at most `limitMs` (default: an hour), not counting sleeps of a minute or
+   * longer. If it fails, the message of the error also names the seed and the latest faults.
    */
   async run<T>(task: () => Promise<T>, { limitMs = RUN_LIMIT_MS }: { limitMs?: number } = {}): Promise<T> {
     if (this.simulation === null) return await task();

@@ -1,5 +1,6 @@
 /**
- * The nemesis causes the faults of a timetable in a simulated cluster. At the end it repairs everything.
+ * The nemesis injects faults into a simulated cluster, at the times that a timetable lists. At the end it repairs
+ * everything.
  *
  * Faults overlap, and the end of one must not end another. So whenever a fault begins or ends, the nemesis computes the
  * settings of all links, clocks and disks anew from all faults under way.

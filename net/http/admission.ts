@@ -2,12 +2,12 @@
  * Decides who may use the HTTP port, except for the public routes. Other machines need credentials, and credentials are
  * accepted only over encrypted connections. The port for denamo's own protocol has the same rules.
  *
- * A browser runs the pages of strangers, and sends requests for them. Two attacks are possible:
+ * Any web page that a user opens can make the user's browser send requests to this node. Two attacks are possible:
  *
- * - A page of another site sends a request that changes data on this node. So such pages may only link to the
- *   dashboard. Browsers tell which site has sent a request, in `Origin` and `Sec-Fetch-Site`.
+ * - A page of another site sends a request that changes data on this node. So the node refuses requests from other
+ *   sites, except links to the dashboard. The headers `Origin` and `Sec-Fetch-Site` show where a request comes from.
  * - A page of `evil.example` makes this name stand for 127.0.0.1 ("DNS rebinding"). Then the browser takes the node for
- *   a part of `evil.example`, and lets the page read everything. So the name in `Host` must be one of this node.
+ *   a part of `evil.example`, and lets the page read everything. So the `Host` header must name this node.
  */
 
 import type { User } from "../../actors/access/users.ts";

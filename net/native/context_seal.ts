@@ -1,9 +1,10 @@
 /**
  * Adds a seal, which is a keyed hash, to the contexts that clients get. Only a cluster with a secret does this.
  *
- * A context says which versions of a key a client has seen. Its checksum detects only accidental changes. So a user
- * could invent a context with versions that do not exist yet, and so keep other users from writing the key. With seals,
- * nodes accept only contexts that a node has made.
+ * A context says which versions of a key a client has seen. A write with this context replaces those versions. The
+ * checksum of a context detects only accidental changes. So a user could invent a context with versions that do not
+ * exist yet, and later writes of other users would count as already replaced. With seals, nodes accept only contexts
+ * that a node has made.
  */
 
 import { createHmac } from "node:crypto";

@@ -8,9 +8,9 @@
  * refused, so that a coordinator turns to another replica at once, and not at its deadline. No message is sent twice:
  * messages on a connection that breaks are lost, and the callback `onPeer` reports this.
  *
- * This node connects to a member at its last known address (`actors/gossiper/addresses.ts`). Suppose that it looks for
- * member A, and member B answers. Then this node saves the address as that of B. While B is connected, this node does
- * not look for A at that address.
+ * This node connects to a member at its last known address (`actors/gossiper/addresses.ts`). Another member may have
+ * taken over that address. If this node dials member A and member B answers, it saves the address as B's. While B is
+ * connected there, this node does not dial A at that address.
  *
  * A member that has left the cluster may still have client requests under way. So for a while, it still gets answers
  * over the open connection.

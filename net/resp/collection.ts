@@ -1,9 +1,10 @@
 /**
  * How the commands of the Redis port read and write collections: hashes, sets and sorted sets.
  *
- * Each field of a hash, and each member of a set, is an item of its own (`actors/objects/stored_key.ts`). So concurrent
- * updates of different items all stay. The value of an item is the value of the field in a hash, the score as text in
- * a sorted set, and empty in a set. A collection exists while it has an item.
+ * Each field of a hash, and each member of a set, is an item: a value that is stored under its own internal key
+ * (`actors/objects/stored_key.ts`). So concurrent updates of different items do not conflict. The value of an item is
+ * the value of the field in a hash, the score as text in a sorted set, and empty in a set. A collection exists while it
+ * has an item.
  *
  * All items of a collection expire at the same time: a new item gets the expiry time of an existing one.
  */

@@ -1,10 +1,10 @@
 /**
  * The cursors of SCAN.
  *
- * A cursor must be a number, but a listing continues after a key, which does not fit in a number. So the port remembers
- * the key, and the cursor consists of the number of the partition and a random number. If the port has forgotten a
- * cursor, or another node has made it, the listing goes back to the start of the partition. So a key may be returned
- * twice, but is never left out.
+ * SCAN lists one partition after the other, and continues after the last key that it has listed. But a Redis cursor
+ * must be a number, and a key does not fit in a number. So the cursor consists of the partition's number and a random
+ * number, and this node remembers the key for it. If this node has forgotten a cursor, or another node has made it, the
+ * listing goes back to the start of the partition. So a key may be returned twice, but is never left out.
  */
 
 import type { Place } from "../../actors/listing/protocol.ts";

@@ -5,10 +5,11 @@ import type { Keys } from "../../actors/runtime/real/credentials.ts";
 import type { SecureNetwork } from "../../actors/runtime/real/secure_network.ts";
 
 /**
- * Returns an environment whose connections are encrypted and reach only processes that know a secret of the cluster. If
- * `keys` has neither a secret nor a user, returns the given environment. Connections that are refused are logged.
+ * Returns a copy of `environment` whose connections are encrypted and reach only processes that know a secret of the
+ * cluster. The caller authenticates with a secret or a user's credentials from `keys`. If `keys` has neither, returns
+ * `environment` unchanged. Connections that are refused are logged.
  *
- * @param authority the certificate by which a user recognizes the nodes
+ * @param authority the cluster's certificate, with which a client that logs in as a user verifies the nodes
  * @throws {RangeError} when a secret is too short, or `keys` has a user but `authority` is missing
  */
 export async function secured<E extends { readonly network: Network; readonly log?: Log }>(

@@ -21,8 +21,9 @@
  * request is sent. This is the method of Cristian ("Probabilistic clock synchronization", 1989), but without extra
  * messages, because the node sends answers anyway.
  *
- * The frame that arrived fastest gives the best estimate. The estimate is wrong by the time that this frame needed. So
- * a request always seems a little older than it is, and never younger. {@link ALLOWANCE_MS} makes up for this.
+ * The frame that arrived fastest gives the best estimate. The estimate lags behind the node's clock by the travel time
+ * of this frame. So a request always seems a little older than it is, and never younger. To make up for this, the node
+ * subtracts {@link ALLOWANCE_MS} from the age of each request.
  */
 
 /**

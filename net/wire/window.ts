@@ -4,8 +4,8 @@
  * When a client has reached the limit, the node reads no more requests from it. If the client sent more requests
  * nevertheless, they would wait in sockets, where the client cannot take them back. In the end, the node would execute
  * them although the client gave up long ago. This would waste work at a time when the node has too much of it. So the
- * client follows the same limit, and keeps further requests to itself. It can give up these requests in time, and
- * knows that no node has executed them.
+ * client follows the same limit, and queues further requests locally. If a queued request times out, the client drops
+ * it, and knows that no node has executed it.
  */
 
 import { LIMITS } from "../../actors/runtime/limits.ts";

@@ -1,5 +1,5 @@
 /**
- * The hint files of a store. With them, the store opens without reading all its records.
+ * A hint file lists the keys of one log segment. With these files, a store opens without reading all its records.
  *
  * When a segment is complete and durable, the engine reads it again, and writes its hint file in the background. So the
  * file describes what is really on the disk. The hint file of the newest segment is written when the store is closed.

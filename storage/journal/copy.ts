@@ -1,9 +1,10 @@
 /**
  * Copies the records of one segment, or a whole journal that is in use.
  *
- * During a copy, the journal may remove its oldest segment and begin a new one. If the files were copied one after the
- * other, the copy could lack both segments. So all complete segments get a second name (a hard link) within one turn of
- * the event loop. The newest segment is still being written. So the records that it has at that moment are copied.
+ * During a copy, the live records of the oldest segment may be moved to a new segment, and the oldest one removed. If
+ * the files were listed and then copied one by one, the copy could lack both segments, and so lose these records. So
+ * all complete segments get a second name (a hard link) within one turn of the event loop. The newest segment is still
+ * being written. So the records that it has at that moment are copied.
  *
  * An unfinished copy would look like a shorter journal. So a file marks the directory until the copy is complete.
  *

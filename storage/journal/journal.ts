@@ -6,9 +6,9 @@
  * record is appended as a whole or not at all. So if several changes must be applied together, they go into one record.
  *
  * The owner decides when old segments can be removed. It first copies the records that are still needed from the oldest
- * segment to the end of the journal, and then removes this segment ({@link Journal.removeBefore}). So the last record
- * of a key is always the valid one (compare Rosenblum and Ousterhout, "The Design and Implementation of a
- * Log-Structured File System", 1992, section 3).
+ * segment to the end of the journal, and then removes this segment ({@link Journal.removeBefore}). Overwritten records
+ * are not copied, so the last record of a key is always its current one (compare Rosenblum and Ousterhout, "The Design
+ * and Implementation of a Log-Structured File System", 1992, section 3).
  *
  * `storage/FORMAT.md` describes the bytes. `writer.ts` explains group commit and failures of the disk, and `open.ts`
  * explains repairs.

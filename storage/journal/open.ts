@@ -1,14 +1,14 @@
 /**
  * Opens a journal: replays its records, and repairs the damage that a crash or the disk has done.
  *
- * The newest segment may have data that is only in the page cache. If the last process failed to sync this data, a
- * later sync may succeed without writing it. So the newest segment is copied to a new file, which is read back and
- * synced, unless an end record at its end proves that all data is durable. Older segments need no copy, because each
- * was synced before the next one was created. A damaged segment is copied in the same way, and the original is kept
- * under another name.
+ * The newest segment may have data that is only in the page cache. If a sync of this data failed in the last process,
+ * the kernel may have marked the pages as clean, and a later sync would succeed without writing them. So the newest
+ * segment is copied to a new file, which is read back and synced. The copy is skipped if the segment ends with a marker
+ * (an end record) that proves that all its data is durable. Older segments need no copy, because each was synced before
+ * the next one was created. A damaged segment is copied in the same way, and the original is kept under another name.
  *
  * A repaired segment no longer shows that data is missing, and a crash may stop the process before it has reported the
- * loss. So the newest segment is repaired first, and a record of the loss is written to it.
+ * loss. So a record of the loss is written to the newest segment before any older segment is repaired.
  *
  * All segments are read before any is changed. So if the caller refuses the journal, the files stay as they were.
  *

@@ -3,14 +3,14 @@
  *
  * A record has two checksums: one for its header and one for its payload. The checksum of the header depends on the
  * file and on the offset. So if it verifies, the header was written at this place, and the length in it can be trusted.
- * A damaged payload then costs only one record. If the header itself is damaged, the reader tries each following
- * multiple of 8 until a header verifies. Bytes that a client has stored cannot pass for a header, because the checksum
- * starts from random bytes of the file that the client has never seen.
+ * A damaged payload then costs only one record. If the header itself is damaged, the reader tries each following offset
+ * that is a multiple of 8, until a header verifies. Bytes that a client has stored cannot pass for a header, because
+ * the checksum is seeded with random bytes from the file's header, which clients never see.
  *
  * A power cut damages records, too, but only records that were never acknowledged. The section "Lost data or a crash"
  * of `storage/FORMAT.md` has the rules that distinguish such damage from lost data (compare Alagappan et al.,
- * "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018, section 3.3). For these rules, this module finds
- * out which damaged bytes were certainly written completely.
+ * "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018, section 3.3). For these rules, this module checks
+ * whether a damaged record was written completely. If it was, a power cut cannot explain the damage.
  *
  * Bytes that do not verify are read again before they count as damaged. They may be intact on the disk, and have
  * changed only on the way, in a cable, a controller or the memory.

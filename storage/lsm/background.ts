@@ -1,5 +1,5 @@
 /**
- * Flushes memtables and compacts tables in the background, in slices.
+ * Flushes memtables and compacts tables in the background, in short steps so that other work can run in between.
  *
  * There is at most one flush and one compaction at a time. A compaction waits while a flush runs, because writes wait
  * for flushes. Failed work is tried again later. But if a write or a sync of the disk failed, the store is poisoned: it

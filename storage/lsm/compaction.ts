@@ -1,6 +1,6 @@
 /**
  * Flushing writes frozen memtables to a table of level 0. Compaction merges tables of one level with the tables that
- * they overlap in the next level. The work is done in slices, and other work can run in between.
+ * they overlap in the next level. The work is done in short steps, and other work can run in between.
  *
  * A flush has three steps, and their order matters. First the new table becomes durable. Then an edit of the manifest
  * names the table. Finally, the segments of the log with the same changes are removed. If a crash interrupts this, the
@@ -8,8 +8,8 @@
  *
  * A compaction keeps only the youngest entry of each key. If this entry is a removal, it has to stay as long as a
  * deeper level may have a record of the key. Bitcask's merge dropped such removals too early (#82 in
- * `tests/FAULTS.md`). Entries that are hidden because their partition was dropped are left out (O'Neil, Cheng, Gawlick
- * and O'Neil, "The Log-Structured Merge-Tree", 1996, section 3; LevelDB's `doc/impl.md`).
+ * `tests/FAULTS.md`). The old entries of dropped partitions are left out (O'Neil, Cheng, Gawlick and O'Neil, "The
+ * Log-Structured Merge-Tree", 1996, section 3; LevelDB's `doc/impl.md`).
  *
  * @module
  */

@@ -2,12 +2,14 @@
  * The manifest: the durable record of the store's current version, which is a list of tables.
  *
  * It is a journal of edits, which turn one version into the next. An edit is one record, so a crash cannot divide it.
- * Each edit is written twice, and numbered so that none is applied twice. When the manifest has grown too long, the
- * current version is written as one edit that needs no earlier edits, and the earlier edits are removed.
+ * Each edit is written twice, so that it survives a bad sector. Edits are numbered, so only one copy is applied. When
+ * the manifest has grown too long, the current version is written as one edit that needs no earlier edits, and the
+ * earlier edits are removed.
  *
- * If an edit were missing, removed keys would come back. So if both copies of an edit are damaged, the store is not
- * opened, and nothing is changed. But if the last edits are missing, the manifest just describes an earlier version.
- * The store can be opened with this version if all its files still exist, and `open.ts` checks that.
+ * If an edit in the middle were skipped, the list of tables would be wrong, and removed keys could come back. So if
+ * both copies of such an edit are damaged, the store is not opened, and nothing is changed. But if the last edits are
+ * missing, the manifest just describes an earlier version. The store can be opened with this version if all its files
+ * still exist, and `open.ts` checks that.
  *
  * @module
  */

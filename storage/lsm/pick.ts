@@ -7,7 +7,8 @@
  * (LevelDB's `doc/impl.md`). A table that overlaps no table of the next level is moved there without being read.
  *
  * Damaged tables are never compacted, so newer tables cannot be merged past them. Level 0 would get more and more
- * tables, and in the end writes would be refused. So then the youngest tables of level 0 are merged with each other.
+ * tables, and in the end writes would be refused. To prevent this, the youngest tables of level 0 are merged with each
+ * other whenever damage blocks their compaction into level 1.
  *
  * @module
  */

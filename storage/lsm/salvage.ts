@@ -2,7 +2,8 @@
  * Replaces damaged tables. Everything that can still be read of a damaged table is written to a new one. The damaged
  * file is kept under another name.
  *
- * The other records are lost, and reads return older records of the same keys. So the owner of the store must be told:
+ * The unreadable records are lost, and reads may return older records of the same keys. So the code that uses the store
+ * (its owner) must be told:
  *
  * - When a store is opened, the tables are replaced, and the store gets a new id in the same step. The owner remembers
  *   the old id, so it notices the loss.

@@ -6,7 +6,8 @@
  *
  * To drop a partition, the engine does not write a removal for each key, which would take long. Instead, it hides old
  * entries. Each memtable has a number, its `age`; newer memtables have greater numbers. The `age` of a table is that of
- * the newest memtable whose changes it has. The `line` of a dropped partition is the greatest `age` that is hidden.
+ * the newest memtable whose changes it has. A dropped partition has a cutoff, its `line`: its entries are hidden in all
+ * memtables and tables whose `age` is at most this cutoff.
  *
  * For example, a partition is dropped while the current memtable has the `age` 8. This memtable forgets the keys of the
  * partition, and the partition's `line` becomes 7. So its entries in all earlier memtables and tables are hidden. A

@@ -103,7 +103,7 @@ export class View {
   }
 
   /**
-   * See `Engine.partitions`.
+   * Returns the partitions that have at least one key, in ascending order.
    *
    * It would be simple to search for a key of each partition. But each search reads a block of every table, and a block
    * may be 8 MiB long. The numbers of records and removals in each memtable and table are known without reading the

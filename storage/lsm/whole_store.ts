@@ -1,9 +1,10 @@
 /**
  * Copies and verifies a whole store that is in use.
  *
- * To copy a store, first the log is copied. Then the current tables are hard-linked, and a new manifest lists them. So
- * the copy has every change from before the call, either in the log or in a table. If the copy also has a change that
- * was made during the call, it has all changes before that one.
+ * To copy a store, first the log is copied. Then the current tables are hard-linked, and a new manifest lists them. A
+ * change leaves the log only after it is in a table. So with this order, the copy has every change from before the
+ * call, either in the log or in a table. If the copy also has a change that was made during the call, it has all
+ * changes before that one.
  *
  * @module
  */

@@ -3,16 +3,17 @@
  * missed, and does not vote on new rings (`actors/node/backup.ts`).
  *
  * The backup is verified first. Its files are copied and never linked, so that the restored node cannot change the
- * backup. The node's journal is copied last. Its newest file comes first, because that file contains every value. So if
- * the restore is interrupted, no node can start with only a part of its data.
+ * backup. The node's journal, which holds its identity, is copied last. A node refuses to start with data but no
+ * journal, so after an interrupted restore it cannot start with only a part of its data. The newest journal file is
+ * copied before the older ones, because it is a complete journal by itself.
  *
- * If every member was lost, each restored member would wait for all others before it votes: for ever, if one of them
- * was never restored. They cannot just vote without this wait. A member that was only cut off may come back with votes
- * that the others do not know, and then two sets of nodes would own the same partition. So the restored members begin a
- * new cluster, as in etcd. It has the ring and the data of the backup, but its own id, and nodes of the old and the new
- * cluster refuse each other. The new id is computed from the old id and the epoch of the ring, so that members on
- * different machines get the same id. Do not run two clusters that were restored from the same ring where they can
- * reach each other.
+ * A restored member may vote again only when all other members answer. If the whole cluster was lost and one member is
+ * never restored, the others would wait for ever. Voting without that member is not safe: it may only have been cut
+ * off, and come back with votes that the others do not know. Then two sets of nodes would own the same partition. So
+ * when a whole cluster is restored, its members begin a new cluster, as in etcd. It has the ring and the data of the
+ * backup, but its own id, and nodes of the old and the new cluster refuse each other. The new id is computed from the
+ * old id and the epoch of the ring, so that members on different machines get the same id. Do not run two clusters that
+ * were restored from the same ring where they can reach each other.
  */
 
 import type { Damage } from "../../../storage/engine.ts";

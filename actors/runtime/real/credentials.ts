@@ -91,8 +91,9 @@ export async function credentialsOf({ secrets }: Keys): Promise<Credentials> {
 
 /**
  * Create the credentials of a client that logs in as a user. The client trusts only `authority`, the certificate
- * authority of one secret (in PEM form). While the secret is being changed, a node has a certificate for the old secret
- * and one for the new secret. The client asks for the certificate that `authority` has signed.
+ * authority (in PEM form) that is derived from the cluster's secret. While the secret is being changed, a node has a
+ * certificate for the old secret and one for the new secret. The client asks for the certificate that `authority` has
+ * signed.
  */
 export function credentialsOfUser(authority: string, { name, password }: Login): Credentials {
   return {

@@ -6,8 +6,8 @@
  *
  * So a process that listens keeps some descriptors in reserve: they are open on `/dev/null`. If a call fails because no
  * descriptor is left, a reserved one is closed, and the call is made again. Only the most important calls may use the
- * whole reserve. Descriptors that become free go back to the reserve until it is full. Until then, a listener accepts a
- * new client only after it has closed the connection of an idle client.
+ * whole reserve. Descriptors that become free go back to the reserve. While the reserve is not full, a listener accepts
+ * a new client only after it has closed the connection of an idle client.
  */
 
 import { closeSync, openSync } from "node:fs";

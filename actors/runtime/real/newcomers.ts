@@ -6,8 +6,8 @@
  * everybody else from connecting. So each address has a limit of its own. A failed handshake counts towards this
  * limit for a while, so an address with many failures has to wait.
  *
- * An honest client may have the same address as an attacker. So the newest connection of an address begins its
- * handshake first: the client does not wait behind all the older connections of the attacker.
+ * Connections beyond the limit wait, and the newest of them begins its handshake first. So an honest client that has
+ * the same address as an attacker does not wait behind all the older connections of the attacker.
  */
 
 import type { Clock, Timer } from "../environment.ts";

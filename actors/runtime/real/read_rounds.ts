@@ -6,8 +6,9 @@
  * So reads happen in rounds, and each connection reads only once per round. A round ends with the first turn that
  * stays clearly below Deno's limit, because all ready sockets have then been served.
  *
- * If the last turn of a round happens to be full, only a 1 ms timer notices that the round is over. For a short round
- * this idle time is a large share, so after such a round, connections read freely for a while.
+ * If a turn near the limit happens to serve the last ready socket, nothing shows that the round is over. A timer then
+ * ends the round after 1 ms without reads or writes. If the round had few connections, this idle time is a large share
+ * of it. So after such a round, connections read without rounds for a while.
  */
 
 import type { Clock, Timer } from "../environment.ts";
