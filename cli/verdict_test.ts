@@ -50,7 +50,7 @@ Deno.test("verdict: it shows the problem, its duration and what helps, with each
   assertEquals(showVerdict(HEALTHY, paint(true)), "\x1b[32m● healthy\x1b[0m\n");
 });
 
-Deno.test("status, cluster-state and health exit 5 when requests fail, and 0 while they are served", async () => {
+Deno.test("status, cluster-state and health exit with 5 if the cluster cannot serve clients, and with 0 if it can", async () => {
   for (const [verdict, code] of [[HEALTHY, 0], [DEGRADED, 0], [FAILING, 5]] as const) {
     const admin = { status: { verdict }, clusterState: {}, health: verdict };
     for (const command of ["status", "cluster-state", "health"]) {

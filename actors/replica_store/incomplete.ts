@@ -80,7 +80,7 @@ export class IncompletePartitions {
     for (const partition of partitions) if (this.#canRefill(partition)) this.#losses.set(partition, loss);
   }
 
-  /** Marks a partition as incomplete, also on disk. False if saving fails; the caller must then keep all data. */
+  /** Saves a note that a partition lacks data. Call it before discarding records, and discard none if it is false. */
   async lose(partition: number): Promise<boolean> {
     if (!this.#canRefill(partition)) return true;
     this.lack([partition]);

@@ -83,7 +83,7 @@ function spreadOver(sizes: readonly number[], copies: number): Range[] {
   return sizes.map((size) => ({ least: Math.min(size, rounds - play), most: Math.min(size, rounds) }));
 }
 
-/** The allowed ranges: partitions per member (`members`), and replicas of one partition per zone (`spread`). */
+/** The least and the most partitions for each member (`members`), and replicas per partition in a zone (`spread`). */
 type Shares = { readonly members: readonly Range[]; readonly spread: readonly Range[] };
 
 /** The cost of giving one more partition to a member that has `count` partitions. The cheapest member gets it. */

@@ -33,7 +33,9 @@ function packed<F extends { readonly [name: string]: Shape<unknown> }>(
     decode(frame) {
       try {
         const values = shape(list(anything, names.length), decodeMsgpack(frame.rest()));
-        if (values.length !== names.length) throw new ShapeError("", `${names.length} fields`, values);
+        if (values.length !== names.length) {
+          throw new ShapeError("message body", `a list of ${names.length} fields`, values);
+        }
         const body = names.map((name, at) => [name, fields[name]!(values[at], name)]);
         return Object.fromEntries(body) as { readonly [K in keyof F]: Shaped<F[K]> };
       } catch (error) {
