@@ -202,7 +202,7 @@ export const putBody = struct({
 
 export const getSuccess = published<GetSuccess>()(struct({
   ok: constant(true),
-  /** Not sent. Only the Redis port needs it, and that port asks the coordinator of its own node. */
+  /** The time of the latest delete is not sent. Only the Redis port needs it, and that port is in the same process. */
   goneMs: constant<number | undefined>(undefined),
   context: sized(u32),
   values: array(

@@ -158,8 +158,8 @@ export interface Listener {
    */
   accept(): Promise<Connection>;
   /**
-   * How many of the process's reserved file descriptors are in use. The reserve is meant for files and cluster members.
-   * So while this is above 0, the node must close a client's connection before it accepts a new client.
+   * The process keeps some file descriptors spare, for files and cluster members. This is how many spare ones it lacks.
+   * While it lacks any, the node must close a client's connection before it accepts a new client.
    */
   readonly missing: number;
   /** Stop accepting connections. */

@@ -41,7 +41,7 @@ Deno.test("siblings that together exceed the size limit of a message can be read
     assertEquals((await client.get(KEY, { r: 3 })).texts(), ["small"]);
   }));
 
-Deno.test("siblings that together exceed the size limit of a message are deleted only with the context of a read", () =>
+Deno.test("very large siblings survive a delete that has an empty context, and are removed by one with the context of a read", () =>
   onStage({ nodes: 3, node: { partitions: 1 } }, async (stage) => {
     await overgrow(stage);
     const client = await stage.cluster.connect();
