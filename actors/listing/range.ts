@@ -36,7 +36,7 @@ function both(a: KeyRange, b: KeyRange): KeyRange {
   return { after: later(a.after, b.after), upTo: isFirst ? a.upTo : b.upTo };
 }
 
-/** The range of all keys with a prefix: after the greatest key below the prefix, up to the prefix padded with 0xff. */
+/** Returns the range of all keys that begin with `prefix`. */
 export function rangeOf(prefix: Uint8Array): KeyRange {
   return prefix.length === 0 ? ALL : { after: keyBefore(prefix), upTo: filledUp(prefix) };
 }

@@ -305,7 +305,7 @@ export class HashTree {
   }
 }
 
-/** Groups sorted keys into leaves. A new leaf begins after each key for which `isCut` is true, even the last key. */
+/** Groups sorted keys into the leaves of a hash tree. The hash of a key decides whether its leaf ends after it. */
 function leavesOf(entries: readonly HashedKey[], leafKeys: number): Leaf[] {
   const leaves = [newLeaf()];
   for (const { key, hash } of entries) {

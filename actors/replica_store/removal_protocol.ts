@@ -86,6 +86,9 @@ export type RemovalProtocol = ProtocolOf<typeof REMOVAL_MESSAGES> & {
   listRemovable: [{ most: number }, RemovableKeys];
   /** Rewrite the damaged files of the store. Never sent to a peer. */
   mend: [Record<never, never>, void];
-  /** For a possibly outdated partition: drop and refetch it if `isRebuilt`, else keep it. Never sent to a peer. */
+  /**
+   * Decides about a partition that may be outdated. If `isRebuilt` is true, the store must drop its copy and fetch the
+   * partition again. Otherwise it keeps the copy. Never sent to a peer.
+   */
   resolve: [{ partition: number; isRebuilt: boolean }, void];
 };
