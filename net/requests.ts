@@ -147,7 +147,7 @@ export class Requests {
     return this.#sealed(outcome);
   }
 
-  /** Overwrite all acknowledged values of a key. If several overwrites of a key are queued, only the last is sent. */
+  /** Overwrite the values that earlier writes gave a key. Of several queued overwrites, only the last is sent. */
   replace(
     user: User | null,
     key: Uint8Array,

@@ -520,7 +520,7 @@ Deno.test("put: a replica that catches up before a write also reads hints if ano
   assertEquals(said.slice(4), ["hint ab for cd", "createVersion for cd, caught up"]);
 });
 
-Deno.test("put: with W = 2, a stale replica creates no new version until another replica has answered its read", () => {
+Deno.test("put: with W = 2, a replica that lacks writes which the client has seen first fetches them from another replica", () => {
   const after = (w: number, answer: (put: PutUnderWay) => void, replicas = ALL) => {
     const { put, said, forwarded } = begin(replicas, { w });
     put.onCreated(BEHIND);

@@ -74,6 +74,7 @@ export const COLLECTOR_CORE = {
   /**
    * How long a round of tombstone collection waits before stores refuse objects from before the round. By then no older
    * message can arrive: every request and its retry have timed out, and every stalled connection was closed.
+   * Half of this time covers one client's deadline. A round also waits for that long before it is announced.
    */
   waitMs: 2 * LIMITS.deadlineMs + 2 * LIMITS.peerSilentMs,
 

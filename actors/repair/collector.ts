@@ -18,9 +18,11 @@
  *
  * 1. **list.** The first owner of each partition asks all owners for the hashes of keys that hold nothing but
  *    tombstones. It lists the keys whose hashes are the same everywhere and on disk.
- * 2. **announce.** All members announce round E. From now on, E is the stamp of all objects that they read or create.
+ * 2. **announce.** The leader waits until the deadlines of all earlier writes have passed. Otherwise a late retry of a
+ *    replaced write could become a hint with the new stamp. Then all members announce round E. From now on, E is the
+ *    stamp of all objects that they read or create.
  * 3. **wait.** The leader waits until all earlier requests and their retries have ended. Otherwise replicas would
- *    refuse these requests for their old stamp, or, once the tombstone is gone, mistake a retry for a new write.
+ *    refuse these requests for their old stamp.
  * 4. **close.** Every hint store confirms that it has no hints with a lower stamp, and accepts none from now on. If a
  *    store has such a hint, the round is abandoned: after step 5 the owner would refuse this acknowledged write.
  * 5. **seal.** Every replica store refuses objects with a lower stamp.
@@ -139,9 +141,13 @@ class Collector {
       this.#waitedFor = core.waitedFor(ring, taking);
       if (this.#waitedFor.length > 0) throw new Ended(`not all members completed the step "${kind}"`);
     };
+    const { clock } = this.context.environment;
+    this.#says = `waiting ${
+      1.5 * core.waitMs / 1_000
+    } s for old requests to end, then collecting ${count} keys`;
+    await sleep(clock, core.waitMs / 2);
     await takeAll("announce");
-    this.#says = `waiting ${core.waitMs / 1_000} s for old requests to end, then collecting ${count} keys`;
-    await sleep(this.context.environment.clock, core.waitMs);
+    await sleep(clock, core.waitMs);
     await takeAll("close");
     await takeAll("seal");
     const collected = await this.#ofAll(ring, "collect", stepOf, LONG);

@@ -180,7 +180,7 @@ export class HashTree {
     }
   }
 
-  /** Updates a leaf of which only the first keys were read. The remaining keys become a leaf of their own. */
+  /** Rebuilds the first part of a leaf from a page of keys that ends inside it. The rest stays a separate leaf. */
   #learnPart(index: number, inside: readonly HashedKey[]): void {
     const found = digestOf(inside);
     const leaves = leavesOf(inside, this.leafKeys);

@@ -18,6 +18,7 @@ import { type Hashes, NO_HASHES, type RemovableKeys, type Removal } from "./remo
 import type { Records } from "./records.ts";
 import type { Trees } from "./trees.ts";
 import { ENTRY_BYTES } from "../objects/replaced.ts";
+import type { Dots } from "../objects/dots.ts";
 
 export interface RemoverParts {
   readonly core: Pick<
@@ -25,6 +26,7 @@ export interface RemoverParts {
     "objectHash" | "hasLongHistory" | "withoutHistory" | "withoutOldHistory"
   >;
   readonly objects: Records;
+  readonly dots: Pick<Dots, "renew">;
   readonly index: Pick<KeyIndex, "tombstones" | "histories"> & {
     readonly trees: Pick<Trees, "onCommit" | "doubt">;
   };
@@ -99,8 +101,10 @@ export class Remover {
       }
     }
     // Damaged records are removed too. Before that, mark the partition as incomplete, so that the store fetches the
-    // lost objects from other replicas.
+    // lost objects from other replicas. The store also takes a new actor id, because otherwise its next version of the
+    // key would seem to replace the versions that it has lost.
     const isDamaged = gone.some(({ found }) => found.object === null);
+    if (isDamaged) this.parts.dots.renew();
     if (gone.length === 0 || isDamaged && !await partitions.onDamaged(partition)) return { removed: 0 };
     const changes = gone.map(({ key, left }) => ({ partition, key, record: left && encodeObject(left) }));
     try {

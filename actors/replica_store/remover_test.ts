@@ -56,6 +56,7 @@ async function open(
   const remover = new Remover({
     core: REPLICA_STORE_CORE,
     objects: records,
+    dots: { renew: () => void told.push("new actor id") },
     index: { tombstones, histories, trees },
     partitions: {
       positionIn: () => 0,
@@ -164,13 +165,13 @@ Deno.test("tombstone remover: it removes nothing from a copy that may be incompl
   assertEquals(engine.get(0, encodeUtf8("a")), TOMBSTONE);
 });
 
-Deno.test("tombstone remover: a damaged record is removed only after its loss has been recorded", async () => {
+Deno.test("tombstone remover: a damaged record is removed only after its loss was recorded and the store has taken a new actor id", async () => {
   for (const isRemembered of [true, false]) {
     const onDamaged = () => Promise.resolve(isRemembered);
     const { remover, engine, told } = await open({ a: GARBAGE }, { onDamaged });
     const { removed } = await remover.remove({ ...HERE, keys: [removableOf("a")] });
     assertEquals([removed, engine.get(0, encodeUtf8("a")) === null], [Number(isRemembered), isRemembered]);
-    assertEquals(told, isRemembered ? ["doubted a"] : []);
+    assertEquals(told, isRemembered ? ["new actor id", "doubted a"] : ["new actor id"]);
   }
 });
 

@@ -62,7 +62,7 @@ class ReplicaStore {
     const index = this.#index = new KeyIndex(core, objects, context);
     const partitions = this.#partitions = new Partitions(options, context, objects, index, opened);
     this.#merger = new Merger(objects, (...merged) => this.#merge(...merged));
-    this.#remover = new Remover({ core, objects, index, partitions });
+    this.#remover = new Remover({ core, objects, dots: objects.dots, index, partitions });
     this.#creator = new VersionCreator({
       ...options,
       store: objects,

@@ -28,6 +28,7 @@ import {
   TestNode,
   writeAll,
 } from "../testing/harness.ts";
+import { partitionOf } from "../../actors/ring_manager/ring.ts";
 
 const key = encodeUtf8("k");
 
@@ -459,7 +460,7 @@ Deno.test("FAULTS 67: if file descriptors run out, slow handshakes are closed, a
   const { clients } = await simulation.complete(node!.listener.ask("describe", {}, { timeoutMs: 100 }));
   assertEquals(clients, 1, "connections that say nothing drove out a client");
   const peer = await simulation.complete(new TestNode(2, simulation.environment("n2")).start());
-  peer.send(1, "replica_store", "read", { partition: 1, epoch: 1, key, ticket: 5 });
+  peer.send(1, "replica_store", "read", { partition: partitionOf(key, 8), epoch: 1, key, ticket: 5 });
   await simulation.runFor(1_000);
   assertEquals(node!.heard("replica_store.read").length, 1);
 });
@@ -491,7 +492,7 @@ Deno.test("clients over the connection limit are refused with a reason, and memb
   const error = await assertRejects(() => clientOf(simulation, 1), DenamoError);
   assertMatch(error.message, /too-many-connections/);
   const peer = await simulation.complete(new TestNode(2, simulation.environment("n2")).start());
-  peer.send(1, "replica_store", "read", { partition: 1, epoch: 1, key, ticket: 5 });
+  peer.send(1, "replica_store", "read", { partition: partitionOf(key, 8), epoch: 1, key, ticket: 5 });
   await simulation.runFor(100);
   assertEquals(node!.heard("replica_store.read").length, 1);
 });

@@ -13,6 +13,7 @@ import { PING, PONG } from "../wire/messages/handshake.ts";
 import type { Facts } from "../../actors/gossiper/facts.ts";
 import { readMessage } from "../wire/messages/message.ts";
 import type { ListenerOptions } from "./listener_options.ts";
+import { faultOf } from "./peer_checks.ts";
 
 /** The names of the actors that store data. Coordinators on other nodes send them requests. */
 const STORES: ReadonlySet<string> = new Set(["replica_store", "hint_store"]);
@@ -53,16 +54,18 @@ export class PeerSession {
 
   /** Decode a message. Returns null if no actor accepts the message, which is then dropped without disconnecting. */
   #decode(frame: Frame): Envelope | null {
+    let reason: string | null;
     try {
-      return this.codec.decode(frame, this.#peer);
+      const envelope = this.codec.decode(frame, this.#peer);
+      reason = envelope && faultOf(envelope, this.facts.partitions);
+      if (reason === null) return envelope;
     } catch (error) {
       if (!(error instanceof ShapeError)) throw error;
-      if (!this.#complained) {
-        this.log.warn("a peer's message was dropped", { peer: this.#peer.node, reason: error.message });
-      }
-      this.#complained = true;
-      return null;
+      reason = error.message;
     }
+    if (!this.#complained) this.log.warn("a peer's message was dropped", { peer: this.#peer.node, reason });
+    this.#complained = true;
+    return null;
   }
 
   /**

@@ -25,9 +25,10 @@ import {
   TestNode,
   WRITTEN,
 } from "../testing/harness.ts";
+import { partitionOf } from "../../actors/ring_manager/ring.ts";
 
 const key = encodeUtf8("k");
-const place = { partition: 65535, epoch: 7 };
+const place = { partition: partitionOf(key, 8), epoch: 7 };
 
 async function statusOf(simulation: Simulation, node: TestNode) {
   return await simulation.complete(node.peers.ask("describe", {}, { timeoutMs: 100 }));
@@ -500,4 +501,13 @@ Deno.test("if another node answers at a member's address, the connection is not 
   a.send(3, "replica_store", "read", { ...place, key, ticket: 1, from: "" });
   await simulation.runFor(10);
   assertEquals(a.events.filter(([node]) => node === idOf(3)), [[idOf(3), "refused", "wrong-node"]]);
+});
+
+Deno.test("a message that breaks a rule is dropped, and the peer's later messages arrive", async () => {
+  const { simulation, nodes: [a, b] } = await cluster(2);
+  const write = { ...place, stamp: 0, key, object: key, from: "" };
+  a!.send(2, "replica_store", "write", { ...write, partition: 270, ticket: 1 });
+  a!.send(2, "replica_store", "write", { ...write, ticket: 2 });
+  await simulation.runFor(100);
+  assertEquals(b!.heard("replica_store.write"), [{ ...write, from: idOf(1), ticket: 2 }]);
 });

@@ -6,6 +6,7 @@ import { assert, assertEquals, assertMatch, assertRejects } from "../../actors/r
 import { Client } from "../client/client.ts";
 import { DenamoError } from "../client/errors.ts";
 import { idOf, ringOf, TestNode, WRITTEN } from "../testing/harness.ts";
+import { partitionOf } from "../../actors/ring_manager/ring.ts";
 
 Deno.test("real sockets: values up to the size limit, and 1,000 calls at the same time, work", async () => {
   let port = 0;
@@ -57,7 +58,8 @@ Deno.test("real sockets: a node sends ten objects of 3 MiB to another node", asy
   b.peers.tell("ring", { ring: ring() });
   await a.peers.ask("describe", {}, { timeoutMs: 1000 });
   const object = new Uint8Array(3 << 20).fill(6);
-  const write = { partition: 0, epoch: 1, key: object.subarray(0, 9), object, ticket: 1, from: "" };
+  const key = object.subarray(0, 9);
+  const write = { partition: partitionOf(key, 8), epoch: 1, key, object, ticket: 1, from: "" };
   for (let i = 0; i < 10; i++) assert(a.send(2, "replica_store", "write", write));
   const echo = a.system.ref<{ echo: [{ n: number; bytes: Uint8Array }, { n: number; bytes: Uint8Array }] }>({
     node: idOf(2),

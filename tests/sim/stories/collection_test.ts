@@ -7,7 +7,7 @@ import { encodeUtf8 } from "../../../actors/runtime/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { NodeCores } from "../../../net/node.ts";
-import { machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
+import { machine, onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
 import { withoutHistory } from "../../../actors/objects/history.ts";
 
 /** Rounds of collection begin often and wait only 2 s for requests, because these tests make no slow requests. */
@@ -276,3 +276,43 @@ Deno.test("planted bug is caught: a key that is overwritten during a collection 
     "old",
   ]);
 });
+
+Deno.test("a late first attempt of a write that becomes a hint during a collection does not bring its value back", () =>
+  onStage({ nodes: 5, cores: { collector: { everyMs: 500 } } }, async (stage) => {
+    const { cluster, world, sleep } = stage;
+    const { network } = world;
+    await using guide = await client(stage);
+    const status = async () => (await guide.admin("status", {})).collection;
+    const { leader } = await status();
+    let [key, owners] = ["", [] as number[]];
+    for (let n = 0; owners.length === 0 || cluster.node(owners[2]!).id !== leader; n++) {
+      owners = await replicasOf(guide, key = `k${n}`);
+    }
+    const standIns = others(5, ...owners);
+    await using one = await client(stage, owners[0]);
+    const environment = world.environment("late");
+    await using late = await cluster.connect({ to: [owners[0]!, standIns[0]!], environment });
+    await late.get(key);
+    await sleep(50);
+    for (let n = 0; n < 10; n++) await one.set(key, "first", { w: 3 });
+    // The first attempt hangs on its way to a stand-in. The second one succeeds at an owner.
+    network.cut("late", machine(standIns[0]!));
+    await late.put(key, "old", { timeoutMs: 60_000 });
+    for (let n = 0; n < 10; n++) await one.set(key, "new", { w: 3 });
+    await sleep(2_000); // by then a round has listed the key
+    network.partition(owners.map(machine), standIns.map(machine));
+    await sleep(25_000);
+    network.mend("late", machine(standIns[0]!));
+    await sleep(18_000);
+    assert((await statusOf(stage, standIns[0]!)).hints.count > 0, "the first attempt has become a hint");
+    await one.delete(key, { w: 3 });
+    // The stand-ins can take part in the round again, but cannot deliver all their hints.
+    for (const index of standIns) {
+      network.mend(machine(index), machine(owners[2]!));
+      network.mend(machine(owners[2]!), machine(index));
+    }
+    await sleep(200_000);
+    network.heal();
+    await sleep(25_000);
+    assertEquals((await one.get(key, { r: 3 })).texts(), []);
+  }));

@@ -1,0 +1,44 @@
+/**
+ * Checks the rules for a peer's messages that concern several fields together. A healthy peer never breaks them. A
+ * faulty one could otherwise crash an actor, or make it store a record that nobody can read or deliver.
+ */
+
+import type { PutRequest } from "../../actors/coordinator/protocol.ts";
+import type { ReplicaRequest } from "../../actors/replica_store/key_requests.ts";
+import type { TreeProtocol } from "../../actors/replica_store/tree_protocol.ts";
+import { partitionOf } from "../../actors/ring_manager/ring.ts";
+import { LIMITS } from "../../actors/runtime/limits.ts";
+import type { Body, Envelope } from "../../actors/runtime/messages.ts";
+
+/** Returns what is wrong with a message, for people; null if nothing is. `partitions` is the cluster's Q. */
+export function faultOf({ kind, body }: Envelope, partitions: number): string | null {
+  switch (kind) {
+    case "put":
+      return faultOfPut(body as PutRequest);
+    case "read":
+    case "write":
+    case "keep": {
+      const { key, partition } = body as ReplicaRequest;
+      return isKey(key) && partitionOf(key, partitions) === partition ? null : MISPLACED;
+    }
+    case "treeMerge": {
+      const { entries, partition } = body as Body<TreeProtocol, "treeMerge">;
+      return entries.every(({ key }) => partitionOf(key, partitions) === partition) ? null : MISPLACED;
+    }
+    default:
+      return null;
+  }
+}
+
+const MISPLACED = "a key is not valid, or does not belong to the partition";
+
+function faultOfPut({ forwarded, key, value, crc32c, adds }: PutRequest): string | null {
+  // The coordinator verifies the checksum of forwarded writes only.
+  if (!forwarded) return "a write is not marked as forwarded";
+  if (!isKey(key)) return "a key is empty or too long";
+  return value === null && (adds || crc32c !== 0) ? "a delete is an increment or has a checksum" : null;
+}
+
+function isKey({ length }: Uint8Array): boolean {
+  return length > 0 && length <= LIMITS.storedKeyBytes;
+}

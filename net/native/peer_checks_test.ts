@@ -1,0 +1,33 @@
+import { partitionOf } from "../../actors/ring_manager/ring.ts";
+import { LIMITS } from "../../actors/runtime/limits.ts";
+import type { Envelope } from "../../actors/runtime/messages.ts";
+import { assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { faultOf } from "./peer_checks.ts";
+
+const PARTITIONS = 16;
+const key = Uint8Array.of(1);
+const partition = partitionOf(key, PARTITIONS);
+const isValid = (kind: string, body: object) => faultOf({ kind, body } as Envelope, PARTITIONS) === null;
+
+Deno.test("a peer cannot read or store a key in another partition than its own", () => {
+  for (const kind of ["read", "write", "keep", "treeMerge"]) {
+    const inPartition = (partition: number) => isValid(kind, { key, entries: [{ key }], partition });
+    assertEquals([partition, partition ^ 1, 270].map(inPartition), [true, false, false], kind);
+  }
+  const empty = new Uint8Array(0);
+  assertEquals(isValid("keep", { key: empty, partition: partitionOf(empty, PARTITIONS) }), false);
+});
+
+Deno.test("a peer's write must be marked as forwarded and have a valid key, and its delete carries nothing", () => {
+  const put = (changes: object) =>
+    isValid("put", { forwarded: true, key, value: key, crc32c: 7, ...changes });
+  const sized = (extra: number) => [{ key: new Uint8Array(LIMITS.storedKeyBytes + extra) }];
+  const valid = [{ adds: true }, { value: null, crc32c: 0 }, ...sized(0)];
+  const invalid = [
+    { forwarded: false },
+    { value: null },
+    { value: null, crc32c: 0, adds: true },
+    ...sized(1),
+  ];
+  assertEquals([valid.filter((one) => !put(one)), invalid.filter(put)], [[], []]);
+});
