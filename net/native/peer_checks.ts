@@ -11,23 +11,16 @@ import { LIMITS } from "../../actors/runtime/limits.ts";
 import type { Body, Envelope } from "../../actors/runtime/messages.ts";
 
 /** Returns what is wrong with a message, for people; null if nothing is. `partitions` is the cluster's Q. */
-export function faultOf({ kind, body }: Envelope, partitions: number): string | null {
-  switch (kind) {
-    case "put":
-      return faultOfPut(body as PutRequest);
-    case "read":
-    case "write":
-    case "keep": {
-      const { key, partition } = body as ReplicaRequest;
-      return isKey(key) && partitionOf(key, partitions) === partition ? null : MISPLACED;
-    }
-    case "treeMerge": {
-      const { entries, partition } = body as Body<TreeProtocol, "treeMerge">;
-      return entries.every(({ key }) => partitionOf(key, partitions) === partition) ? null : MISPLACED;
-    }
-    default:
-      return null;
+export function faultOf({ to: { actor }, kind, body }: Envelope, partitions: number): string | null {
+  if (actor === "coordinator") return kind === "put" ? faultOfPut(body as PutRequest) : null;
+  if (actor !== "replica_store" && actor !== "hint_store") return null;
+  if (kind === "read" || kind === "write" || kind === "keep") {
+    const { key, partition } = body as ReplicaRequest;
+    return isKey(key) && partitionOf(key, partitions) === partition ? null : MISPLACED;
   }
+  if (kind !== "treeMerge") return null;
+  const { entries, partition } = body as Body<TreeProtocol, "treeMerge">;
+  return entries.every(({ key }) => partitionOf(key, partitions) === partition) ? null : MISPLACED;
 }
 
 const MISPLACED = "a key is not valid, or does not belong to the partition";

@@ -3,11 +3,28 @@ import { LIMITS } from "../../actors/runtime/limits.ts";
 import type { Envelope } from "../../actors/runtime/messages.ts";
 import { assertEquals } from "../../actors/runtime/testing/assert.ts";
 import { faultOf } from "./peer_checks.ts";
+import { CONTROL } from "../wire/registry.ts";
 
 const PARTITIONS = 16;
 const key = Uint8Array.of(1);
 const partition = partitionOf(key, PARTITIONS);
-const isValid = (kind: string, body: object) => faultOf({ kind, body } as Envelope, PARTITIONS) === null;
+
+function isValid(kind: string, body: object): boolean {
+  const actor = kind === "put" ? "coordinator" : kind === "keep" ? "hint_store" : "replica_store";
+  return faultOf({ to: { actor }, kind, body } as Envelope, PARTITIONS) === null;
+}
+
+Deno.test("a control message is not mistaken for a request for a key that has the same name", () => {
+  for (const [actor, kinds] of Object.entries(CONTROL)) {
+    for (const kind of Object.keys(kinds).filter((kind) => kind !== "treeMerge")) {
+      assertEquals(
+        faultOf({ to: { actor }, kind, body: {} } as Envelope, PARTITIONS),
+        null,
+        `${actor}.${kind}`,
+      );
+    }
+  }
+});
 
 Deno.test("a peer cannot read or store a key in another partition than its own", () => {
   for (const kind of ["read", "write", "keep", "treeMerge"]) {

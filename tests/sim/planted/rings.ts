@@ -124,10 +124,10 @@ export const RING_BUGS: readonly Bug[] = [
   },
 ];
 
-/** Copies a partition in pages of one key, and takes the first page for the last. */
+/** Always copies a partition in pages of one key, and takes the first page for the last. */
 function firstPageOnly(options: ExchangeOptions): Promise<Outcome> {
   const theirs: Side = {
     ask: async (kind, body) => ({ ...await options.theirs.ask(kind, body) as object, next: null }) as never,
   };
-  return exchange(options.fetchesAll ? { ...options, theirs, batchKeys: 1 } : options);
+  return exchange({ ...options, theirs, fetchesAll: true, batchKeys: 1 });
 }
