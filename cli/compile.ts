@@ -9,7 +9,7 @@ import { readFileSync, statSync } from "node:fs";
 import { COMMIT_FILE, commitOf } from "./commands/version.ts";
 import { PERMISSIONS, V8_FLAGS } from "./local_node.ts";
 
-/** The platforms for which `deno compile` can make a program, and the name of each file. */
+/** Maps each target platform of `deno compile` to the file name of the compiled program. */
 export const TARGETS: Readonly<Record<string, string>> = {
   "x86_64-unknown-linux-gnu": "denamo-linux-x64",
   "aarch64-unknown-linux-gnu": "denamo-linux-arm64",
@@ -21,7 +21,7 @@ export const TARGETS: Readonly<Record<string, string>> = {
 
 const ROOT = new URL("../", import.meta.url);
 
-/** Matches the URL of a runtime. If Deno cannot download the runtime, its error message contains this URL. */
+/** Matches the URL of Deno's runtime `denort` in the error message that Deno prints if the download fails. */
 const DOWNLOAD = /https?:\S+\/denort-\S+\.zip/;
 
 export interface CompileOptions {

@@ -137,7 +137,7 @@ export function variableName(path: FieldPath): string {
   return `DENAMO_${path.replace(".", "_").toUpperCase()}`;
 }
 
-/** The flags of `denamo server`. They have no defaults, which would override the environment and the config file. */
+/** The flags of `denamo server`. A default value would override the environment and config file, so none has one. */
 export function configFlags(): Flags {
   const absent = { value: undefined };
   return Object.fromEntries(PATHS.map((path) => [flagName(path), { ...FIELDS[path], absent }]));
@@ -187,7 +187,7 @@ export function bareText(text: string): string {
   return /^(["']).*\1$/s.test(trimmed) && trimmed.length > 1 ? trimmed.slice(1, -1).trim() : trimmed;
 }
 
-/** Read the settings from environment variables. `ignored` warns of settings that Kubernetes or Docker overwrote. */
+/** Read the settings from environment variables. `ignored` has warnings about variables set by Kubernetes or Docker. */
 export function readVariables(variables: Readonly<Record<string, string>>) {
   const values: Record<string, unknown> = {};
   const problems: string[] = [];

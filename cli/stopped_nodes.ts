@@ -1,10 +1,13 @@
-/** Finds the data directories of stopped nodes, to catch a restart on another port that would start without data. */
+/**
+ * Finds the data directories of stopped nodes. The default data directory is named after the port, so a node that is
+ * restarted on another port would start without its data. `denamo server` uses this module to detect that mistake.
+ */
 
 import { type Disk, DiskError } from "../actors/runtime/environment.ts";
 import { namesIn } from "../actors/node/files.ts";
 import { journalDirectory } from "../actors/node/data_directory.ts";
 
-/** Returns the data directories of stopped nodes next to `directory`; none if `directory` itself exists. */
+/** If `directory` does not exist, returns its sibling directories that hold the data of a stopped node. */
 export function stoppedBeside(directory: string, disk: Disk): string[] {
   if (disk.exists(directory)) return [];
   const parent = directory.slice(0, directory.lastIndexOf("/"));

@@ -85,7 +85,7 @@ export class RealTerminal {
     void this.#readKeys(onKey);
   }
 
-  /** Show the window again as it was before {@link RealTerminal.takeWindow}. */
+  /** Leave full-screen mode, and restore what the terminal showed before {@link RealTerminal.takeWindow}. */
   giveWindow(): void {
     if (this.#onResize === null) return;
     if (Deno.build.os !== "windows") Deno.removeSignalListener("SIGWINCH", this.#onResize);

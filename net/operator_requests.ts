@@ -113,7 +113,7 @@ export async function askAt<K extends AskKind<OperatorProtocol>>(
   } catch (error) {
     if (!(error instanceof DenamoError)) throw error;
     const code = error.definite ? "unreachable" : "timeout";
-    // The message of a connection error already includes the address, so only its prefix is removed.
+    // Remove the prefix of a connection error, so that the message begins with the address.
     const message = error.message.replace(/^connect: /, "");
     return {
       ok: false,

@@ -53,7 +53,7 @@ export function sealedItems(listed: ListedItems | Failure, seal: ContextSeal): L
   return { ...listed, items };
 }
 
-/** Send a read-modify-write to the actor `lead`, which runs those of one key one after the other. Never rejects. */
+/** Send a read-modify-write to the actor `lead`, which runs one such change per key at a time. Never rejects. */
 export async function askLead(
   lead: Ref<LeadProtocol>,
   change: LeadProtocol["change"][0],
@@ -147,7 +147,7 @@ export class Requests {
     return this.#sealed(outcome);
   }
 
-  /** Overwrite the values that earlier writes gave a key. Of several queued overwrites, only the last is sent. */
+  /** Replace all values of a key with `value`. If several such writes to the key are queued, only the last is sent. */
   replace(
     user: User | null,
     key: Uint8Array,

@@ -56,7 +56,7 @@ export function keepDamaged(disk: Disk, path: string): void {
   if (disk.exists(path) && !wasDamaged(disk, path)) disk.link(path, path + DAMAGED_SUFFIX);
 }
 
-/** Whether the file at `path` was found damaged earlier: {@link keepDamaged} has left a hard link to that version. */
+/** Whether the file at `path` was found damaged earlier. Looks for the hard link that {@link keepDamaged} makes. */
 export function wasDamaged(disk: Disk, path: string): boolean {
   return disk.exists(path + DAMAGED_SUFFIX);
 }

@@ -150,7 +150,7 @@ class Exchange {
     return { ok: false, code: "unreachable", message, definite: false };
   }
 
-  /** Calls `ask` for all members, this node included. If no majority answers, `shortage` is an error message. */
+  /** Calls `ask` for all members, this node included. Returns the answers, and an error text if no majority answers. */
   async #ofMembers<T>(ask: (member: ReturnType<typeof this.member>) => Promise<T | null>) {
     const ids = this.table.options.members();
     const all = await Promise.all(ids.map((id) => ask(this.member(id)).catch((): null => null)));
@@ -163,7 +163,7 @@ class Exchange {
     return this.context.ref<AccessProtocol>({ node, actor: "access" });
   }
 
-  /** Set the timer to compare the table of users with other members again, unless the table is empty. */
+  /** Schedule the next comparison of the table of users with other members. Does nothing if the table is empty. */
   compareLater(): void {
     if (this.#isWaiting || this.table.users.size === 0) return;
     this.#isWaiting = true;

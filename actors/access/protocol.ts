@@ -19,7 +19,7 @@ export type UserOutcome =
 /** The cluster's users, as this node knows them. */
 export type AccessStatus = {
   readonly users: readonly Pick<User, "name" | "role" | "prefixes">[];
-  /** The time since a majority of the members was last seen to have this node's table of users. Null if never. */
+  /** The time since a majority of the members last confirmed that they have the same users. Null if they never did. */
   readonly ageMs: number | null;
   /** The certificate of the authority that signs the nodes' certificates, as PEM text. Null if there is none. */
   readonly authority: string | null;

@@ -305,7 +305,7 @@ export class Coordinator {
     return undefined;
   }
 
-  /** Replaces the answer of a replica by `unavailable` if its object may be older than a collected tombstone. */
+  /** Returns the replica's answer, or `unavailable` if its object could bring back a deleted value (`isStale`). */
   #fresh(answer: ReadAnswer): ReadAnswer {
     if (!("object" in answer) || answer.object === null) return answer;
     const isStale = this.nodes.core.isStale(answer.stamp ?? 0, this.options.collection.sealed);

@@ -41,7 +41,7 @@ function healthyStandIns({ nodes, place: { others, standIns }, terms: { sloppy }
 
 /** How long another node may take to create a version. The time to transfer the value is added. */
 const ATTEMPT_MS = 400;
-/** How long to wait for a node to create a version if the node answers no messages at all, and is probably down. */
+/** Replaces `ATTEMPT_MS` if the other node answers no messages at all, and so is probably down. */
 const SILENT_ATTEMPT_MS = 150;
 
 /** One attempt to create the version of a write: the node `coordinator` is asked to create it. */

@@ -112,7 +112,8 @@ export class GetUnderWay {
     const { values, goneMs } = shownValues(conflicts, object, wallMs);
     const { key } = this.request;
     const context = encodeContext(seenIn(object), key, this.#read.place.ring.clusterId);
-    // For an item, such as a hash field, a write wins over a concurrent delete. So omit the delete's time (`goneMs`).
+    // `goneMs`, the time of a delete, hides older values. Omit it for an item, such as a hash field, because there a
+    // write must win over a concurrent delete.
     const isGoneShown = goneMs !== undefined && !isItemKey(key);
     this.#answer(isGoneShown ? { ok: true, values, context, goneMs } : { ok: true, values, context });
   }

@@ -51,7 +51,7 @@ export class KeyRead {
   /** The replicas in the order in which they are asked. The first `#asked` of them were asked already. */
   readonly #order: readonly NodeId[];
   #asked = 0;
-  /** True while no answer is late, missing or an error. While true, the check for an unreachable quorum is skipped. */
+  /** True until an answer is late, missing or an error. Until then, the read assumes that R replicas will answer. */
   #isHopeful = true;
 
   /** Asks R replicas, or all of them if any member seems to be away. */

@@ -17,11 +17,11 @@ import type { CoordinatorCore } from "./core.ts";
 export class Place {
   /** The owners of the partition, in order of preference. */
   readonly replicas: readonly NodeId[];
-  /** While the partition moves, it has old and new owners. This is the group that gets writes but serves no reads. */
+  /** While the partition moves: the owners (old or new) that get writes but serve no reads. Otherwise empty. */
   readonly others: readonly NodeId[];
   /** All nodes that a write is sent to: `replicas` and `others`. */
   readonly recipients: readonly NodeId[];
-  /** The orders in which reads ask the replicas. If this node is a replica, it is first; the others rotate. */
+  /** Each read asks the replicas in one of these orders. If this node is a replica, it is first in every order. */
   readonly orders: readonly (readonly NodeId[])[];
   #hintHolders: readonly NodeId[] | undefined;
   #standIns: readonly NodeId[] | undefined;

@@ -100,8 +100,8 @@ export interface PutSuccess {
   /** Distinguishes a success from a failure. */
   readonly ok: true;
   /**
-   * The client sends this with its next write of the key. That write then replaces this one, and the versions that the
-   * client had read before it. Siblings that the client has not read stay.
+   * The client sends this context with its next write of the key. The next write then replaces the version just written
+   * and all versions that the client had read earlier. Siblings that the client has not read stay.
    */
   readonly context: Uint8Array;
 }
@@ -118,7 +118,7 @@ export interface Origin {
   readonly ticket: number;
 }
 
-/** A request as the coordinator gets it: the fields that are not in the body of its message. */
+/** The fields that the coordinator gets with every request, in addition to the request's body. */
 interface Received extends Origin, Traced {
   /** Whether to wait until the deadline for nodes that do not answer. By default, they are given up after a second. */
   readonly patient?: boolean;
@@ -143,7 +143,7 @@ export const getBody = struct({
   key: rest,
 });
 
-/** A media type after its length. An empty text stands for none. */
+/** A media type: one byte for the length, then the text. An empty text means that there is no media type. */
 const contentType = checked(
   text(u8),
   (type) => type === "" || isContentType(type),

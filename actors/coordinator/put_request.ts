@@ -49,7 +49,7 @@ export interface PutTerms extends ReadTerms {
 /** If this node lacks versions that the client has seen, a write waits this long to fetch them from other replicas. */
 const CATCH_UP_MS = 100;
 
-/** After these failures, no other node is tried, because it would fail in the same way. */
+/** After these failures, no other node is tried: it would fail in the same way, or no time is left. */
 const FINAL = ["bad-context", "too-many-siblings", "too-large", "not-a-number", "bad-request", "timeout"];
 
 /** The phase of a write. `work` keeps track of the requests of this phase and their answers. */
@@ -64,7 +64,7 @@ interface Asking {
   readonly name: "asking";
   readonly work: KeyRead;
   readonly coordinator: NodeId;
-  /** Whether a replica already has this write from an earlier attempt. If so, its values are read and replicated. */
+  /** Whether a replica already has this write from an earlier attempt. If so, that object is read and replicated. */
   readonly isMade: boolean;
 }
 
@@ -125,8 +125,8 @@ export class PutUnderWay {
     this.#standsInFor = isSelf && !replicas.includes(self)
       ? replicas.find((id) => nodes.isDown(id)) ?? replicas[0]!
       : null;
-    // A `replace` write overwrites all existing versions. Read these versions here, before forwarding the write. If the
-    // receiver read them, a write that was delayed on the network would also overwrite later writes.
+    // A `replace` write overwrites all existing versions. This node reads them before it forwards the write. If the
+    // receiving node read them instead, a write that was delayed on the network would also overwrite later writes.
     const isAlone = recipients.length === 1 && recipients[0] === self;
     const asksForContext = this.request.replace && !isAlone;
     if (asksForContext || isSelf && (this.#isAgain || isCutOff(this))) this.#ask(coordinator);
@@ -330,7 +330,7 @@ export class PutUnderWay {
     if (found !== null && knows(found, this.request.requestId)) {
       if (isMade) return this.#finish(found, question.quorum.stamp);
       // Another coordinator has already executed this write. Read the object with its values, and replicate it. Do not
-      // create a second version: it might overwrite other versions than the first one did.
+      // create the version again: the new one might overwrite values that the original write had kept.
       this.#inDoubt = true;
       this.coordinator.renew(this); // a new request number: late answers without values are ignored
       return this.#ask(coordinator, true);
@@ -379,10 +379,11 @@ export class PutUnderWay {
     this.#endCatchUp(work);
   }
 
-  /** Once all replicas have answered or timed out, stores their merged object locally and creates the version. */
+  /** Once all replicas have answered or timed out, stores the merge of their objects and creates the new version. */
   #endCatchUp(read: KeyRead): void {
     const { self } = this.nodes;
-    // If no other replica answers, this node may be cut off and unable to reach W. Then let another node try the write.
+    // If no other replica answers, this node may be cut off and unable to get W acknowledgements. Then another node
+    // should try the write.
     const isAnswerMissing = !read.isHeard && this.terms.needed > 1 && this.place.replicas.length > 1;
     const patienceMs = CATCH_UP_MS + (isAnswerMissing ? LOST_MS : 0);
     if (read.isAwaited && this.nodes.now() < read.askedAt + patienceMs) return;

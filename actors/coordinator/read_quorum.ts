@@ -80,7 +80,7 @@ export class ReadQuorum {
   #heard = 0;
   #counted = 0;
   #merged: Held | null = null;
-  /** The earliest round of tombstone collection in which one of the merged objects was read or created. */
+  /** The lowest stamp of the merged objects. Stamps are explained in `actors/replica_store/collection.ts`. */
   stamp = Infinity;
 
   /** Creates a quorum that has no answers yet. @throws {RangeError} when `needed` is less than 1. */
@@ -149,7 +149,7 @@ export class ReadQuorum {
     return this.#asked.slice(first).filter((_, index) => this.#findings[first + index] === undefined);
   }
 
-  /** Whether all replicas that were asked have answered. `unasked` is the number of replicas not asked yet. */
+  /** Whether all replicas have answered, apart from those that were not asked yet. `unasked` is how many those are. */
   settled(unasked = 0): boolean {
     return this.#heard + unasked === this.#replicas.length;
   }

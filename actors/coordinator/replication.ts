@@ -40,7 +40,7 @@ export class Replication {
   /** When to send the object to silent nodes again. Null until the write has taken `LATE_MS`. */
   #resend: Resend | null = null;
   readonly #sentAt: number;
-  /** True while no answer is late, missing or a refusal. While true, the check for an unreachable quorum is skipped. */
+  /** False once a node is unreachable, is late or has refused. Until then, `outcome` does not check for failure. */
   #isHopeful: boolean;
 
   constructor(

@@ -171,7 +171,7 @@ export class WriteQuorum {
     );
   }
 
-  /** Whether enough replicas in each list of owners satisfy the predicate. */
+  /** Whether every quorum has enough replicas for which `isSuch` returns true. */
   #isMet(isSuch: (replica: NodeId) => boolean): boolean {
     for (const { needed, replicas } of this.#quorums) {
       let count = 0;
@@ -200,7 +200,7 @@ export class WriteQuorum {
     return this.#replicas.filter((replica) => !this.#heard.includes(replica));
   }
 
-  /** The stand-ins that have not answered, each with its replica. */
+  /** The stand-ins that have not answered, each paired with the replica for which it stands in. */
   silentStandIns(): (readonly [standIn: NodeId, replica: NodeId])[] {
     return [...this.#standIns].filter(([node]) => !this.#heard.includes(node));
   }

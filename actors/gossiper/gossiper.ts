@@ -104,7 +104,7 @@ class Gossiper {
     this.ring = ring;
     this.options.clocks.setMembers(ids);
     const newcomers = this.membership.setRing(ringDigest(ring), ids, this.#now());
-    // Send gossip to new members at once: it carries this node's time, which they need for writes with an expiry time.
+    // New members get gossip at once, because it carries this node's time. They need the time to write expiring values.
     if (this.membership.isFenced) return;
     for (const id of newcomers.slice(0, MOST_GREETED)) this.#send(id, this.membership.greet(id));
   }

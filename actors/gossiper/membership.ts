@@ -70,7 +70,7 @@ const MOST_RETOLD = MOST_RUMOURS / 2;
 /** A member that is silent for at most this many gossip rounds is never suspected. */
 const FLOOR_ROUNDS = 4;
 const THRESHOLD = 8;
-/** A suspect member counts as down after this many gossip rounds. Each doubling of the cluster adds a few rounds. */
+/** A suspect member counts as down after this many gossip rounds. A larger cluster waits a few more rounds. */
 const DOWN_ROUNDS = 16;
 const DOWN_ROUNDS_PER_DOUBLING = 4;
 /** A node gossips each change of a member's state in `RETELL * log2(number of members)` messages. */
@@ -105,7 +105,7 @@ export class Membership {
     this.#self = { node, life, boot, incarnation: 0, heartbeat: 0, liveness: "alive" };
   }
 
-  /** Another process with this node's id whose start number (a restart counter) is not below ours; or null. */
+  /** Another process that has this node's id and the same or a higher restart count. Null if none is known. */
   get laterLife(): ProcessStart | null {
     const [latest] = [...this.#outlived].sort(([, a], [, b]) => b - a);
     return latest && latest[1] >= this.#self.life ? { bootId: latest[0], life: latest[1] } : null;
@@ -239,7 +239,7 @@ export class Membership {
     return rumour.liveness !== liveness;
   }
 
-  /** Stores a rumour that reports a change, and plans to repeat the change in the next messages. */
+  /** Stores a rumour that changes a member's state, and queues the rumour for the next gossip messages. */
   #change(peer: Peer, rumour: Rumour): void {
     if (rumour.liveness === "suspect" && peer.rumour.liveness !== "suspect") {
       peer.suspectMs = this.#attendedMs;

@@ -23,7 +23,7 @@ export interface Peer {
   asked: number;
 }
 
-/** After this many messages without an answer, a silent member is no longer preferred. */
+/** `mostSilent` ignores a member that has left this many gossip messages unanswered. */
 const MOST_ASKED = 3;
 
 /** Chooses `fanout` members that are alive or suspect, and sometimes also one that is down. */

@@ -53,8 +53,8 @@ export const HINT_STORE_CORE = {
 };
 
 /**
- * Whether the store must change its id in version vectors after it drops a hint: only if it has created versions
- * (`issued`) with the current id.
+ * Whether the store needs a new actor id (its id in version vectors) after it drops a hint. `issued` is the number of
+ * versions that the store has created with its current id.
  */
 function mustRenew(issued: number): boolean {
   return issued > 0;
@@ -63,7 +63,7 @@ function mustRenew(issued: number): boolean {
 type Shared = "node" | "current" | "conflicts" | "wallMs" | "isConfirmed" | "collection";
 
 export interface HintStoreOptions extends Pick<ReplicaStoreOptions, Shared> {
-  /** `lossy`: hints that were acknowledged before this start may be missing. */
+  /** Opens the storage engine. `lossy` is true if hints that were acknowledged earlier may be missing. */
   open(): Promise<{ readonly engine: Engine; readonly lossy: boolean }>;
   readonly core: typeof HINT_STORE_CORE;
 }
@@ -183,7 +183,7 @@ class HintStore {
     try {
       await this.#hints.mend();
       this.#mending = "counting";
-      // Count the hints in a message of its own. The actor handles one message at a time, so no hint changes meanwhile.
+      // Count the hints in a separate message. Messages are handled one at a time, so no hint changes during the count.
       this.context.after(0, "count", {});
     } catch (error) {
       this.#mending = "no";
@@ -195,8 +195,8 @@ class HintStore {
   }
 
   /**
-   * Called when a hint was deleted or lost. Switches to a new id in version vectors. With the old id, replicas would
-   * conclude that the next version overwrites the version in that hint.
+   * Called when a hint was deleted or lost. The hint store then takes a new actor id for the versions that it creates.
+   * With the old id, replicas would conclude that its next version overwrites the version in that hint.
    */
   #onForgotten(hint: Kept | null = null): void {
     const { dots } = this.#objects;
@@ -254,7 +254,7 @@ class HintStore {
     else if (found?.isOutdated) this.#onForgotten(found);
   }
 
-  /** Stores a hint in place of `before`. Returns why it is refused; null if it is accepted. */
+  /** Stores a hint, which replaces the hint `before`. Returns the reason for a refusal, or null on success. */
   #put(
     hint: HintRecord & { readonly key: Uint8Array },
     before: Kept | null,
@@ -327,7 +327,7 @@ class HintStore {
 
   async #onCreateVersion(body: HintedVersionRequest): Promise<void> {
     const { target } = body;
-    // `stamp` is the round of tombstone collection that the new version gets: the lowest round of the merged hints.
+    // The new version builds on the key's hints, so its tombstone collection round (`stamp`) must not exceed theirs.
     let stamp = this.options.collection.announced;
     const found = await this.#find(target, body.key);
     const before = found === UNREADABLE ? null : found;

@@ -1,6 +1,6 @@
 /**
- * Counts the hints and their bytes for each target, because the space for hints is limited. Each target also gets a
- * slot, which is a partition of the hint store's engine.
+ * Counts the hints and their bytes for each target node, because the space for hints is limited. It also assigns each
+ * target a slot: the partition of the hint store's engine that holds the target's hints.
  */
 
 import type { NodeId } from "../objects/ids.ts";

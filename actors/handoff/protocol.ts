@@ -21,7 +21,7 @@ export interface HintPage {
 }
 
 const hintsLeft = record({
-  /** The epoch of the replying member's ring. The caller uses it to check that the member knows that it is leaving. */
+  /** The ring epoch of the leaving member. It shows whether that member already knows that it is leaving. */
   epoch: integer(1),
   /** The number of hints, including deleted ones that a crash could bring back. Null if they could not be counted. */
   count: nullable(integer(0)),

@@ -20,12 +20,15 @@ export function expiryOf(value: Expiry | null): Expiry {
 
 const value = bytes(LIMITS.valueBytes);
 const expiresMs = optional(integer(0));
-/** As in Redis's EXPIRE: the key has no expiry time, has one, or the new time is later or sooner than the old one. */
+/**
+ * A condition for changing the expiry time, as in Redis's EXPIRE. `none`: the key has no expiry time. `some`: it has
+ * one. `later`, `sooner`: the new time is later or sooner than the old time.
+ */
 const expiryCondition = oneOf("none", "some", "later", "sooner");
 export type ExpiryCondition = Shaped<typeof expiryCondition>;
 
 export const changeShape = tagged("kind", {
-  /** Set the value if the condition `when` holds. `greater` and `less` compare it numerically with the old value. */
+  /** Set the value if the condition `when` holds. `greater` and `less` compare the new number with the old one. */
   set: {
     value,
     when: oneOf("always", "absent", "present", "greater", "less"),
@@ -37,7 +40,7 @@ export const changeShape = tagged("kind", {
   append: { value },
   /** Overwrite the value's bytes from `offset` on. If the value is shorter than `offset`, it is padded with zeros. */
   overwrite: { offset: integer(0), value },
-  /** Add a decimal number, such as `-1.5`; with `isWhole`, a whole number of 64 bits. A missing value is 0. */
+  /** Add `amount`, such as `-1.5`, to the value (0 if missing). With `isWhole`, both must be 64-bit integers. */
   increment: { amount: text(1024), isWhole: flag },
   /** Change the expiry time of the value, if all conditions in `only` hold. */
   expire: { expiresMs, only: list(expiryCondition, 4) },
@@ -142,7 +145,7 @@ function checkWhole(value: string, amount: string): void {
 
 const NO_BYTES = new Uint8Array(0);
 
-/** Returns a copy of `held` in which `bytes` begin at `offset`. */
+/** Returns a copy of `held`, overwritten with `bytes` from `offset` on. The copy is longer if necessary. */
 function joined(held: Uint8Array, offset: number, bytes: Uint8Array): Uint8Array {
   const sizeBytes = Math.max(held.length, offset + bytes.length);
   if (sizeBytes > LIMITS.valueBytes) {

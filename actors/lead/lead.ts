@@ -90,7 +90,7 @@ class Lead {
     return failure("unavailable", "no owner of the key can be reached", true);
   }
 
-  /** Make a change at this node, after the earlier changes of the same key. `patient`: wait for silent replicas. */
+  /** Make a change here, after the key's earlier changes. With `patient`, wait for replicas until the deadline. */
   make(change: IdentifiedChange, patient: boolean): Promise<ChangeOutcome> {
     const deadline = this.#now() + change.timeoutMs;
     const send = (done: Done<ChangeOutcome>) =>
@@ -98,7 +98,7 @@ class Lead {
     return new Promise((answer) => this.#changes.run(change.key, send, false, answer));
   }
 
-  /** Reads the key and writes the changed value. Fails if the deadline has passed, because the read may be stale. */
+  /** Reads the key and writes the changed value. Begins neither the read nor the write after the deadline. */
   async #make(
     { key, change, requestId }: IdentifiedChange,
     deadline: number,

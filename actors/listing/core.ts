@@ -48,12 +48,12 @@ export interface OwnerObjects extends Pick<Objects, "entries" | "done"> {
 
 const MOST_AT_ONCE = 16;
 
-/** Whether an owner's page of keys counts towards R. `copy` is an error if the owner's partition may lack writes. */
+/** Whether an owner's page of keys counts towards R. `copy.ok` is false if the owner may have missed writes. */
 function counts({ ok, isDamaged }: KeyPage, copy: ReadAnswer): boolean {
   return ok && !isDamaged && copy.ok;
 }
 
-/** Merges the owners' pages of keys. The result stops where the first page ends, because later keys may be missing. */
+/** Merges the owners' pages of keys, up to the smallest `next` of any page. After that key, keys may be missing. */
 function merged(pages: readonly OwnerPage[]): Part<Candidate> {
   const next = earliest(pages.map((page) => page.next));
   const all = pages
@@ -79,7 +79,7 @@ export function first<K extends { readonly key: Uint8Array }>(
   return keys.length <= most ? { keys, next } : { keys: keys.slice(0, most), next: keys[most - 1]!.key };
 }
 
-/** Drops deleted and expired keys from `part`. If an owner sent only some of the objects, the result is cut there. */
+/** Drops deleted and expired keys from `part`. If an owner's answer ends early, also drops the keys after its end. */
 function existing(
   part: Part<Candidate>,
   answers: readonly OwnerObjects[],
@@ -106,12 +106,12 @@ function existing(
 }
 
 /**
- * Merges the keys and their items (such as hash fields) from several ranges (`rangesAfter`) into one ordered list of
- * clients' keys. A key that has several items appears only once.
+ * Merges the stored keys of several key ranges (see `rangesAfter`) into one ordered list of clients' keys. A key
+ * appears only once, even if it has several items, such as hash fields.
  */
 export function named(parts: readonly Part<Pick<Found, "key">>[]): Part<Named> {
   const [next = null] = parts.flatMap((part) => part.next ?? []).sort((a, b) =>
-    // Items, such as hash fields, sort before their parent key here. Resuming after the parent would skip its items.
+    // If a key ties with one of its items, resume after the item. Resuming after the key would skip its other items.
     compareBytes(nameOf(a), nameOf(b)) || Number(isItemKey(b)) - Number(isItemKey(a))
   );
   const end = next && nameOf(next);
@@ -160,8 +160,8 @@ export function joined<K extends { readonly key: Uint8Array }>(
 }
 
 /**
- * How many partitions to read next in parallel. So far, `looked` partitions had `found` keys; the result is the
- * estimated number of partitions for `missing` more keys, but at most twice `looked`.
+ * How many partitions to read next in parallel. The listing has found `found` keys in `looked` partitions, and needs
+ * `missing` more keys. Estimates how many partitions hold that many keys, but returns at most twice `looked`.
  */
 export function lookahead(looked: number, found: number, missing: number): number {
   const expected = found === 0 ? Infinity : Math.ceil(missing * looked / found);

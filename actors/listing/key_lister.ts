@@ -212,7 +212,7 @@ class KeyLister {
           store.ask("standing", {}, terms),
           store.ask("inspect", { key: ANY_KEY, partition: places[0]!.partition }, terms),
         ]));
-      // If an owner's copy is incomplete, it may lack keys. So its partitions do not count as empty.
+      // An owner with incomplete data may lack keys. So none of that owner's partitions counts as empty.
       const isComplete = answers !== null && answers[1].incomplete.length === 0 && answers[2].ok;
       for (const [i, { partition }] of places.entries()) {
         digests.get(partition)!.push(isComplete ? answers[0].digests[i] ?? null : null);
@@ -270,7 +270,7 @@ class KeyLister {
   /** Asks an owner for keys. Returns null without an answer, or if the owner's copy of the partition is not intact. */
   async #keysOf(owner: NodeId, stretch: Stretch & { readonly most: number }): Promise<OwnerPage | null> {
     const { partition } = stretch;
-    // `inspect` reports whether the owner has lost data. Send it last, so that it covers the time of the key scan.
+    // `inspect` reports whether the owner has lost data. Send it after `treeKeys`, to notice a loss during that scan.
     const answers = await this.#ask(owner, (store, terms) =>
       Promise.all([
         store.ask("treeKeys", stretch, terms),

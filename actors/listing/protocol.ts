@@ -17,13 +17,13 @@ export type ListRequest = {
   readonly place: Place | null;
   /** Only keys that begin with these bytes are listed. */
   readonly prefix: Uint8Array;
-  /** The most keys in the answer, which never has more than {@link MOST_LISTED}. */
+  /** The maximum number of keys in the answer. A number above {@link MOST_LISTED} counts as that limit. */
   readonly most: number;
   /** After this time, the answer contains the keys found so far. */
   readonly timeoutMs: number;
 };
 
-/** A key that has a value, or items such as the fields of a hash. */
+/** A key in a listing. The key has a value, items (such as the fields of a hash), or both. */
 export type ListedKey = {
   readonly key: Uint8Array;
   readonly hasValue: boolean;

@@ -72,7 +72,7 @@ export async function saveVote(journal: NodeJournal, vote: Uint8Array): Promise<
   if (clusterId !== before.clusterId || epoch !== before.epoch) await journal.forgetReplaced();
 }
 
-/** Persists the address of the member that this node has asked to join the cluster, while the join is pending. */
+/** Loads and saves this node's pending join request: mainly the address of the node to which it was sent. */
 export function askedOf(journal: NodeJournal): OperatorOptions["asked"] {
   return {
     load: () => {

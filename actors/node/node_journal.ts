@@ -49,7 +49,7 @@ const REWRITE_BYTES = 1024 * 1024;
 const COPIES = 2;
 
 export interface NodeJournalOptions extends Omit<JournalOptions, "sync"> {
-  /** Values to set if the journal was damaged or is an older copy. Default: none. */
+  /** Values that mark the node as unreliable. Stored if the journal was damaged or is an older copy. Default: none. */
   readonly doubts?: readonly Fact[];
   /** The names of values that must exist. If damage has destroyed one, the journal does not open. Default: none. */
   readonly vital?: readonly string[];
@@ -159,7 +159,7 @@ export class NodeJournal implements AsyncDisposable {
    * number above the remembered one.
    */
   async outlive({ life, bootId }: ProcessStart): Promise<void> {
-    // Include values that are not durable yet, so that this call does not undo an earlier one.
+    // Include values that are not durable yet. Otherwise this call could undo an earlier call of `outlive`.
     const newest = new Map([...this.facts, ...this.#pending]);
     const next = Math.max(decodeCount(newest.get(LIFE)), life + 1);
     const [own, ...past] = decodeBoots(newest.get(BOOTS));
@@ -216,7 +216,7 @@ export class NodeJournal implements AsyncDisposable {
     }
   }
 
-  /** Rewrite the journal without replaced values. Otherwise damage to a new value could bring the old one back. */
+  /** Rewrite the journal without overwritten values. Otherwise, if a record is damaged, an older value could return. */
   async forgetReplaced(): Promise<void> {
     await this.#rewriting;
     await this.#startRewriting();

@@ -87,7 +87,7 @@ export interface HttpOptions {
   readonly key?: string;
   /**
    * The certificate of an authority, as the text of a PEM file. Only clients with a certificate from this authority can
-   * then read `/metrics`, and the port needs a certificate itself. Default: everyone can read the metrics.
+   * then read `/metrics`. Requires `certificate` and `key`. Default: everyone can read the metrics.
    */
   readonly authority?: string;
 }

@@ -250,8 +250,8 @@ export async function onForgotten(
   { env, journal, collection, state, system }: Materials,
   start: ProcessStart,
 ): Promise<void> {
-  // Several members may report the same missing process start, so ignore a report that was handled already. It is
-  // handled again if its start number is not below this node's own, because the node must then raise its number.
+  // Several members may report the same forgotten start. Ignore a repeated report, unless this node has yet to raise
+  // its own start number (`journal.life`) above `start.life`.
   if (state.trust.knows(start)) return;
   collection.doubt();
   env.log.error("the directory is an older copy: this node fetches all data again, and no longer votes", {
@@ -264,7 +264,7 @@ export async function onForgotten(
     system.ref<GossiperProtocol>("gossiper").tell("outlive", { life: journal.life });
     for (const { id } of state.ring.members) state.dial(id);
   } catch (error) {
-    // This is retried: members refuse this node until the save succeeds, and each refusal calls this function.
+    // Members refuse this node until the save succeeds. Each refusal calls this function, which retries the save.
     env.log.error("cannot save that the directory is an older copy; trying again", { error: String(error) });
   }
 }

@@ -172,7 +172,7 @@ export class Reserve {
       await file.sync();
       await disk.syncDirectory(this.directory);
     } catch {
-      // A power cut may make the file shorter. Then the next process reserves the space again.
+      // Ignore the failure. If a power cut shortens the file, the node reserves the space again at its next start.
     }
   }
 }

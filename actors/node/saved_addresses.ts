@@ -1,6 +1,6 @@
 /**
- * Saves the latest address of each member in the journal, under `address/ID`. An entry begins with 4 bytes that say how
- * often the member's process was started. Also refuses to start on a copy of a data directory that is in use.
+ * Saves each member's latest address in the journal, under `address/ID`. An entry begins with 4 bytes that say how
+ * often the member was started. This file also keeps a node from starting on a copy of a running node's data directory.
  */
 
 import type { Announcement } from "../gossiper/addresses.ts";

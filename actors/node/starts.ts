@@ -34,8 +34,8 @@ export class Starts {
   constructor(readonly journal: Pick<NodeJournal, "get" | "set">) {}
 
   /**
-   * Detects a connecting node that runs on an old copy of its disk. Returns the latest process start of the node that
-   * is remembered here, but is not listed in its handshake; null if there is none.
+   * Detects a connecting node that runs on an old copy of its disk. A node's handshake lists its process starts.
+   * Returns the latest start that this node remembers but the handshake lacks; null if there is none.
    */
   forgottenBy({ nodeId, bootId, pastBootIds }: Introduction): ProcessStart | null {
     const isForgotten = (one: ProcessStart) => one.bootId !== bootId && !pastBootIds.includes(one.bootId);

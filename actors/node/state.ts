@@ -47,7 +47,7 @@ export class NodeState {
   refusingWrites: () => string | null = () => null;
   /** Why the node stopped by itself; null if it did not. */
   fenced: string | null = null;
-  /** Whether the node is stopping because it was leaving the cluster, and is no longer a member. */
+  /** True if the node was leaving the cluster, is no longer a member, and is now stopping. */
   isDeparting = false;
   /** The names of the actors that serve clients. */
   ports: readonly string[] = ["listener"];
@@ -63,7 +63,7 @@ export class NodeState {
   readonly member: Member;
   readonly #journal: NodeJournal;
   readonly #startedAt: number;
-  /** Maps members that report another process with this node's id to the time of their first report. */
+  /** For each member that refuses this node because another process has its id: the time of the first refusal. */
   readonly #refusedSince = new Map<NodeId, number>();
 
   constructor(
@@ -137,7 +137,7 @@ export class NodeState {
     if (parseAddress(address) !== null) this.addresses.onIntroduced({ node, life, address });
   }
 
-  /** Returns true if a member has refused this node for {@link DUPLICATE_MS} because another process has its id. */
+  /** Whether the member `node` has kept refusing this node as a `duplicate-id` for at least {@link DUPLICATE_MS}. */
   isDuplicate(node: NodeId, code: string | undefined): boolean {
     if (code !== "duplicate-id") {
       this.#refusedSince.delete(node);

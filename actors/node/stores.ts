@@ -13,10 +13,10 @@ import { type Reserve, reserveDisk } from "./reserve.ts";
 import type { Settings } from "./options.ts";
 import { mayHaveLost, savedTrust, trustFacts, trustInStore } from "./trust.ts";
 
-/** The journal saves the ids of the two stores under these names, to show whether a store was replaced. */
+/** The journal saves the ids of the replica store and the hint store under these names, to detect a replaced store. */
 const STORE = "store";
 const HINTS = "hints";
-/** Saved instead of a store's id if the store loses its data when the process ends. */
+/** The journal saves this in place of a store's id if the store keeps its data only in memory. */
 const VOLATILE = encodeUtf8("volatile");
 
 const MIB = 1024 * 1024;
@@ -78,9 +78,9 @@ export async function openStore(
     const hadOutdated = saved.outdated === "all" || saved.outdated.length > 0;
     const store = { damage: engine.damageAtOpen, partitions, ...known };
     const { missing, outdated } = trustInStore(saved, store, core);
-    // Save `missing` even if the journal already has this value, because a pending journal write may still reset it.
-    // Save it atomically with the id of a new store. If a crash left only the id, the node would mistake the new, empty
-    // store for a complete one.
+    // `missing` says which writes the store may lack. Save it even if it is unchanged, because a pending journal write
+    // may still reset it. If the store is new, save `missing` and the store's id atomically. If a crash left only the
+    // id, the node would mistake the new, empty store for a complete one.
     await journal.setAll([
       ...trustFacts({
         ...missing !== "nothing" && { missing },
@@ -112,7 +112,7 @@ export function openHintStore(
   });
 }
 
-/** Opens a storage engine, and calls `note` on it before clients can write, for example to record lost data. */
+/** Opens a storage engine, and calls `note` before clients can write. `note` can record, e.g., that data was lost. */
 async function openIn<T>(
   { settings: { engine: name, sync, persist }, env, reserve, budget }: StoreParts,
   path: string,
@@ -140,7 +140,7 @@ async function openIn<T>(
   }
 }
 
-/** Compare a store's id with the one in the journal. If they differ, `facts` has the new id for the journal. */
+/** Compare a store's id with the id saved in the journal. If they differ, the result's `facts` has the id to save. */
 function compareId(
   journal: NodeJournal,
   name: string,

@@ -82,7 +82,7 @@ export function trustFacts({ mayVote, missing, knowsCollected, outdated }: Parti
   return facts;
 }
 
-/** Returns the journal values that mark a backup as possibly outdated, and record whether its data was complete. */
+/** Returns journal values for a backup. They mark it as possibly outdated, and say whether the node lacked writes. */
 export function backupFacts(journal: Pick<NodeJournal, "get">): Fact[] {
   return [[WAS_WHOLE, savedTrust(journal).missing === "nothing" ? YES : NO], ...trustFacts(NO_TRUST)];
 }
@@ -192,13 +192,13 @@ export class Trust {
     this.#settle();
   }
 
-  /** Whether this earlier run of the node, identified by its boot id, is in the journal or is being added to it. */
+  /** Whether the journal lists this earlier run of the node, or is about to. A run is identified by its boot id. */
   knows({ life, bootId }: ProcessStart): boolean {
     if (this.#learning.has(bootId)) return true;
     return this.journal.pastBootIds.includes(bootId) && this.journal.life > life;
   }
 
-  /** Called when the data directory turns out to be an older copy: a member remembers a run that the journal lacks. */
+  /** Called when a member remembers a start of this node that the journal lacks: the data directory is an old copy. */
   async onForgotten(start: ProcessStart): Promise<void> {
     this.#isOlderCopy = true;
     this.#learning.add(start.bootId);

@@ -41,7 +41,7 @@ const TALLIED = 2 ** 31;
 const SEPARATOR = Uint8Array.of(0);
 const slab = new Slab(4 * 1024, 1024);
 
-/** The checksum of the cluster id that was used last. It is cached, because encoding the id takes time. */
+/** Caches the most recently used cluster id and its checksum, because encoding the id takes time. */
 let cluster = { id: "", seed: crc32c(SEPARATOR) };
 
 /** Calculates the checksum of an encoded context, without its last four bytes, where the checksum is stored. */

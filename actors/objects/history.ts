@@ -18,9 +18,9 @@ import { CLOCK_ENTRY_BYTES } from "./layout.ts";
 import { ENTRY_BYTES, NONE, without } from "./replaced.ts";
 import { hasTally, shortened, tallyEntries } from "./tally.ts";
 
-/** The fewest old metadata entries for which an object is cleaned up. A cleanup costs a write, so it must pay off. */
+/** An object is cleaned up only if it has at least this many old metadata entries, because a cleanup costs a write. */
 export const LONG = 16;
-/** An object's old metadata is kept if its values are over 8 times larger: a rewrite would save too little space. */
+/** Skip the cleanup if an object's values are over 8 times as large as its old metadata. It would save too little. */
 const MOST_TIMES = 8;
 /**
  * An object with this many unused version vector entries is cleaned up even if its values are large. Otherwise the
@@ -74,8 +74,8 @@ export function historyOf(object: StoredObject): History {
 }
 
 /**
- * Removes `old`, the history of an earlier state of the object. Whatever was added since then stays, because copies
- * without it may still exist. Returns `object` itself if nothing is removed.
+ * Removes `old` from the object's history. `old` is the history that the object had earlier. Newer entries stay: they
+ * may still be needed to recognise older copies of the object. Returns `object` itself if nothing is removed.
  */
 export function withoutOldHistory(object: StoredObject, old: History): StoredObject {
   const writers = writersOf(object);

@@ -31,7 +31,7 @@ export const REQUEST_AT = 27;
 /** Bytes of a sibling without its optional fields and its value. */
 export const SIBLING_BYTES: number = REQUEST_AT + ID_BYTES;
 
-// Flags of a sibling. All but the first say that an optional field follows.
+// Flags of a sibling. Each flag except `TOMBSTONE` says that an optional field follows.
 export const TOMBSTONE = 1;
 /** Flag: the write was retried and got extra version ids. Their count (two bytes) and the ids follow. */
 export const ALSO = 2;

@@ -80,7 +80,7 @@ export interface Sibling {
   readonly expiresMs?: number;
   /** The media type of the value, as its writer gave it. */
   readonly contentType?: string;
-  /** The original write time of the value. Only set if this version is later, e.g. it changed only the expiry time. */
+  /** When the value was first written. Only set if this version came later, e.g. to change only the expiry time. */
   readonly ageMs?: number;
   /** The increments that are added to the value of a counter, as `tally_codec.ts` encodes them. */
   readonly tally?: Uint8Array;
@@ -102,7 +102,7 @@ export interface Write extends Pick<Sibling, "dot" | "requestId" | "crc32c" | "w
   readonly context: Clock;
   /** The writer's own last write to the key. The writer has seen it, although `context` may not include it. */
   readonly own?: Dot | undefined;
-  /** The increments of a counter that the writer had seen. The write resets them: they are not added to its value. */
+  /** If the key is a counter: the increments that the writer had seen. After this write, they no longer count. */
   readonly tally?: Uint8Array | undefined;
   /** The value, or null to delete the key. The value is not copied. */
   readonly value: Uint8Array | null;

@@ -47,7 +47,7 @@ interface Counter extends Tally {
 /** The parts that add up to a counter's current value: the base value and the increments. */
 type Summands = Pick<Counter, "base" | "entries">;
 
-/** When the value of a sibling was written. A version that only sets an expiry time keeps the time of the old value. */
+/** When the value of a sibling was written. A later change of only the expiry time does not count as a write. */
 export function ageOf({ ageMs, wallMs }: Pick<Sibling, "ageMs" | "wallMs">): number {
   return ageMs ?? wallMs;
 }
@@ -84,8 +84,8 @@ function counterOf(siblings: readonly Sibling[], seen?: Uint8Array): Counter {
 }
 
 /**
- * Returns when a client last set a sibling's value or expiry time. A tombstone for an expired value returns the expiry
- * time instead. So an increment that was made after the expiry counts as newer than the tombstone.
+ * Returns when a client last set a sibling's value or expiry time. For the tombstone of an expired value, it returns
+ * the expiry time. So an increment that was made after the expiry counts as newer than the tombstone.
  */
 function changeOf({ tombstone, expiresMs, wallMs }: Sibling, tally: Tally | null): number {
   return tombstone && expiresMs !== undefined ? expiresMs : tally?.changedMs ?? wallMs;
@@ -110,8 +110,8 @@ function joined(tallies: readonly Tally[]): TallyEntry[] {
 /** Merges two copies of an actor's entry in a list of counter increments. */
 function joinedEntry(a: TallyEntry, b: TallyEntry): TallyEntry {
   const { actor, counter, total } = a.counter >= b.counter ? a : b;
-  // `seenCounter` marks the increments that a client has reset by setting the counter. Take the copy with the higher
-  // mark. On a tie take the newer copy, because the entry may have been removed and restarted at 0 since the older one.
+  // Setting the counter resets the increments up to `seenCounter`. Take the copy with the higher `seenCounter`.
+  // On a tie take the newer copy: the entry may have been removed in between, and its sum then began at 0 again.
   const isSeenLater = a.seenCounter - b.seenCounter || a.counter - b.counter;
   const { seenCounter, seenTotal } = isSeenLater >= 0 ? a : b;
   return { actor, counter, total, seenCounter, seenTotal };
@@ -270,7 +270,7 @@ export function shortened(sibling: Sibling): Sibling {
   return left.length === 0 ? rest : { ...rest, tally: encodeTally({ changedMs, entries: left }) };
 }
 
-/** Compares two copies of a counter's version. Returns the one whose list of increments has not been compacted yet. */
+/** Of two copies of the same counter version, returns the one whose list of increments is not compacted yet. */
 export function longerCopy(a: Sibling, b: Sibling): Sibling {
   if (b.tally === undefined) return a;
   if (a.tally === undefined) return b;

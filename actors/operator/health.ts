@@ -1,4 +1,4 @@
-/** Checks this node's health periodically. Tracks how long each problem has lasted, and logs when requests fail. */
+/** Checks this node's health periodically. Tracks how long each problem lasts. Logs problems that break requests. */
 
 import type { CoordinatorProtocol, CoordinatorStatus } from "../coordinator/protocol.ts";
 import type { GossiperProtocol } from "../gossiper/protocol.ts";

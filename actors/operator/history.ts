@@ -5,7 +5,7 @@ import { messageOf, type Overview, type ReportedProblem, type Sample } from "./o
 export interface News {
   /** When the event happened, by the wall clock, in milliseconds since the Unix epoch. */
   readonly atMs: number;
-  /** `membership`: members join or leave. `member`: one fails, returns or restarts. `problem`: any other problem. */
+  /** `membership`: a join or leave. `member`: a member fails, returns or restarts. `problem`: any other problem. */
   readonly kind: "membership" | "member" | "problem";
   /** Whether the news is good; null if it is neither good nor bad. */
   readonly isGood: boolean | null;

@@ -73,10 +73,10 @@ async function settle({ options, candidacy }: Operator): Promise<void> {
   await options.asked.save(null).catch(() => {}); // if this fails, the node asks to join once more after its next start
 }
 
-/** Error code: this node may have joined the cluster, but does not know it yet, or cannot save the new ring. */
+/** Error code: the cluster may have admitted this node, but this node got no answer or cannot save the new ring. */
 const IN_DOUBT = "in-doubt";
 
-/** Refusal codes that settle a join for good: they prove that this node's earlier requests to join failed, too. */
+/** A refusal with one of these codes is final: it proves that this node's earlier requests to join failed, too. */
 const DECIDES: ReadonlySet<string> = new Set(["mismatch", "has-data", "removed", "already-joined"]);
 
 export async function askAgain(self: Operator, waitMs: number): Promise<void> {
@@ -135,8 +135,8 @@ export async function rejoin(self: Operator, known: string): Promise<void> {
 }
 
 /**
- * A node that is started with the wrong directory is not the member that its cluster expects at this address. It then
- * refuses writes, and asks the cluster at this interval whether that member was removed or replaced.
+ * A node refuses writes if a cluster lists another member at the node's address, for example because the node was
+ * started with the wrong directory. At this interval, the node checks whether that member was removed or replaced.
  */
 const LOOK_AGAIN_MS = 15_000;
 

@@ -236,7 +236,7 @@ export async function preview(self: Operator, request: PreviewRequest): Promise<
   };
 }
 
-/** Asks the member at `known` for a preview. Refuses if this node holds data, because only an empty node can join. */
+/** Asks the member at `known` to preview a membership change. Refuses if this node holds data and so cannot join. */
 async function previewAt(self: Operator, known: string, request: PreviewRequest): Promise<Preview> {
   const { options: { member, directory, others }, context } = self;
   const ring = await currentRing(self);

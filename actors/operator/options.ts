@@ -58,7 +58,7 @@ type RuntimeStatus = "uptimeMs" | "votes" | "clockAheadMs" | "openHttp" | "trace
 
 export interface RuntimeFigures extends Pick<Facts, "isStopping" | "isConfirmed"> {
   readonly status: Pick<NodeStatus, RuntimeStatus>;
-  /** Why the node does not serve normally: `draining`, `moved: …`, or the reason in `refusing`; else null. */
+  /** Why the node does not serve normally: `draining`, `moved: …`, or the text of `refusing`. Null if all is normal. */
   readonly condition: string | null;
   readonly refusing: string | null;
 }
@@ -92,12 +92,12 @@ export class Candidacy {
   /** Whether this node has promised, in its current search for a cluster, to join another new node. */
   hasGivenWay = false;
   refusal: Refused | null = null;
-  /** Set if this node runs alone although another cluster lists its id or address. It then refuses client writes. */
+  /** Set if this node runs alone, but another cluster lists its id or address. This node then refuses client writes. */
   misplaced: Refused | null = null;
   /** The pending timers of `join.ts`. They repeat a join request, or check whether this node's address is taken. */
   readonly timers = new Set<"askAgain" | "lookAgain">();
 
-  /** `asked`: the saved join request, if one is pending. `isSeeking`: the node has yet to join or found a cluster. */
+  /** `asked`: the saved join request, if one is pending. `isSeeking`: the node has yet to join or create a cluster. */
   constructor(asked: string | null, public isSeeking: boolean) {
     const [inDoubtWith = null, replaces = null] = asked?.split(" ") ?? [];
     this.inDoubtWith = inDoubtWith;
@@ -124,7 +124,7 @@ export function isCandidate({ isAsking, inDoubtWith, isSeeking }: Candidacy): bo
   return isAsking || inDoubtWith !== null || isSeeking;
 }
 
-/** Why this node refuses client writes, if it is alone in its cluster but should be in another one; else null. */
+/** A node that is alone, but should be in another cluster, refuses client writes. Returns the reason, or null. */
 export function whyApart({ misplaced, isSeeking, refusal }: Candidacy): string | null {
   if (misplaced !== null) return misplaced.message;
   if (!isSeeking || refusal?.code !== "has-data") return null;

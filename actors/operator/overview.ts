@@ -21,7 +21,7 @@ import { LIMITS } from "../runtime/limits.ts";
 
 /** The most members that are asked for one overview. In a larger cluster, the members take turns. */
 const MOST_ASKED = 10;
-/** A member's report expires after this time. Large clusters use a multiple, as they poll each member less often. */
+/** A member's report expires after this time. If the members take turns, it is multiplied by the number of turns. */
 const STALE_MS = 20_000;
 
 /** A node's report about itself. When an actor of the node restarts, its counters begin at 0 again. */

@@ -176,7 +176,7 @@ function writesHeldUp({ isFenced, asks, address }: Facts): Finding | null {
 
 // --- this node needs attention ---------------------------------------------------------------------------------
 
-/** Reports why this node's disk takes no writes. If the store and the journal fail alike, reports that only once. */
+/** Reports why this node's disk takes no writes. A problem of both the store and the journal is reported once. */
 function refusals({ refusing: { store, others }, directory }: Facts): Finding[] {
   const found: Finding[] = [];
   for (const [what, why] of [["the store", store], ["this node's journal", others]] as const) {

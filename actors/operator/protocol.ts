@@ -123,7 +123,7 @@ export type JoinOutcome =
   | { readonly ok: true; readonly epoch: number; readonly members: readonly Member[] }
   | Refusal;
 
-/** A node that asks to join. The cluster refuses it if its settings differ. */
+/** A node that asks to join. The node is refused if its settings differ from the cluster's settings. */
 export type Candidate = Planned & {
   readonly member: Member;
   readonly cluster: string;
@@ -148,9 +148,9 @@ export type VotesOutcome = { readonly ok: true; readonly restored: number } | Re
 /** A question about the effects of a membership change. */
 export type PreviewRequest = {
   readonly kind: "join" | "leave" | "replace" | "force-remove";
-  /** The member that leaves; null for the node that gets this request. Not used for `join`. */
+  /** The member that leaves. Null means the node that receives this request. Not used for `join`. */
   readonly id: NodeId | null;
-  /** The node that joins; null for the node that gets this request. */
+  /** The node that joins. Null means the node that receives this request. */
   readonly member: Member | null;
   /** The address of a member to forward this request to. Null if the node that gets the request is a member itself. */
   readonly known: string | null;
@@ -177,13 +177,13 @@ export type MovesView = {
   readonly leaving: NodeId | null;
   readonly isGone: boolean;
   readonly copying: number;
-  /** How many partitions were copied to their new owners, and wait until all their owners know the new ring. */
+  /** The number of partitions that are already copied, but whose owners do not all know the new ring yet. */
   readonly settling: number;
   /** How many bytes still have to be copied, approximately. */
   readonly bytesLeft: number;
   /** The members that the change waits for, because they are suspect or down. */
   readonly away: readonly NodeId[];
-  /** How many hints the leaving member still has to hand over; null if none leaves, or if it is unknown. */
+  /** How many hints the leaving member still has to hand over; null if unknown, or if no member leaves. */
   readonly hintsLeft: number | null;
 };
 
@@ -237,7 +237,7 @@ export const OPERATOR_MESSAGES = {
 
 /** All messages to the operator: from people and tools, from other members, and from this node. */
 export type OperatorActorProtocol = OperatorProtocol & ProtocolOf<typeof OPERATOR_MESSAGES> & {
-  /** A vote on the next ring has blocked client writes for too long: end it. Never sent to a peer. */
+  /** End a vote on the next ring that has blocked client writes for too long. Never sent to a peer. */
   inquire: [Record<never, never>, void];
   /** Tells this single-node cluster that a node of another cluster has connected to it. Never sent to a peer. */
   contacted: [{ known: string }, void];

@@ -73,7 +73,7 @@ export class Seeds {
     context.ref<RingManagerProtocol>("ring_manager").tell("refence", {});
   }
 
-  /** If a member cannot be reached, asks the seeds for their current addresses. */
+  /** If a member cannot be reached, asks each seed for its own address. A seed may be a member that has moved. */
   async #findMembers({ clusterId }: Ring): Promise<void> {
     const { context, options: { seeds, others, addresses } } = this.self;
     const links = await context.ref<LinksProtocol>("peers").ask("describe", {}, ASK);
@@ -116,7 +116,7 @@ export class Seeds {
     };
     const isFirst = isSelf(0);
     candidacy.hasGivenWay = false;
-    // If two new nodes try to join each other, `claim` breaks the tie. A node with data cannot join, so it has none.
+    // If two new nodes try to join each other, `claim` breaks the tie. A node with data never joins, so needs no claim.
     candidacy.claim = holdsData ? null : { node, isFirst };
     let isFree = true;
     let haveAllAnswered = true;
@@ -155,7 +155,7 @@ export class Seeds {
   }
 }
 
-/** The highest rank of a seed's refusal: the refusal is permanent, so the node logs a warning at once. */
+/** The rank that `weightOf` gives to a permanent refusal. The node logs such a refusal as a warning at once. */
 const LASTING = 2;
 
 /** Ranks a seed's reason for not admitting this node. `status` shows only the reason with the highest rank. */

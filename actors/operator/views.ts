@@ -27,7 +27,7 @@ import type { ClusterState, NodeStatus, OperatorActorProtocol, PartitionState } 
 /** How long an overview waits for the reports of members. Reports that arrive later are used for the next overview. */
 const WAIT_MS = 300;
 const REPORT = { timeoutMs: 2_000 };
-/** The same summary or overview is returned for this long, because many members or users may ask for it at once. */
+/** A summary or overview is cached for this long, because many members or users may ask for it at once. */
 export const FRESH_MS = 900;
 
 type ListenerProtocol = { describe: [Record<never, never>, { clients: number }] };

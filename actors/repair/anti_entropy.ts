@@ -28,7 +28,7 @@ export type RepairStatus = {
   readonly partitions: number;
   /** Partitions that were not yet compared successfully with all other owners since the actor started. */
   readonly unknown: number;
-  /** The longest time since a partition was last compared successfully; null if none was. */
+  /** The time since a partition's last successful comparison, as the maximum over all partitions; null if none yet. */
   readonly oldestWholeMs: number | null;
   /** How often differences between two owners were repaired. Comparisons without a difference do not count. */
   readonly exchanges: number;

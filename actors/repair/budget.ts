@@ -151,7 +151,7 @@ export class Budget {
   /** Updates the rate, and the number of bytes that can be transferred now. */
   #tick(): void {
     const now = this.clock.now();
-    // After a long idle time, catch up on at most 60 rate updates: 60 raises are enough to reach the highest rate.
+    // After a long idle time, make at most 60 of the missed rate updates. That is enough to reach the highest rate.
     this.#tickedAt = Math.max(this.#tickedAt, now - 60 * TICK_MS);
     for (; this.#tickedAt + TICK_MS <= now; this.#tickedAt += TICK_MS) {
       const p99Ms = this.#latencies.p99(this.#tickedAt);

@@ -1,4 +1,4 @@
-/** Messages and pure decisions of tombstone garbage collection (`collector.ts`). `epoch` numbers its runs. */
+/** Messages and pure decisions of tombstone collection (`collector.ts`). Here, `epoch` is a round's number. */
 
 import type { NodeId } from "../objects/ids.ts";
 import type { Said } from "../replica_store/collection.ts";
@@ -86,8 +86,8 @@ export const COLLECTOR_CORE = {
     }),
 
   /**
-   * The keys whose objects have the same hash on the disks of all owners, with the histories that the first owner has
-   * reported. Empty if an owner did not answer.
+   * Returns the keys whose objects have the same hash on the disks of all owners. Each key comes with its write
+   * history, if the first owner has reported one. Returns no keys if an owner did not answer.
    */
   agreed: (keys: readonly Uint8Array[], owners: readonly Hashes[]): RemovableKey[] =>
     keys.flatMap((key, at) => {

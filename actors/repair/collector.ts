@@ -72,7 +72,7 @@ const MOST_LISTED = 16_384;
 export function collector(options: CollectorOptions): ActorSpec<CollectorProtocol> {
   return {
     name: "collector",
-    // In a reentrant actor, a request that times out fails only the handler that sent it. The actor keeps running.
+    // Reentrant, so that a request that times out fails only its handler, and does not crash the actor.
     reentrant: true,
     start(context) {
       const { core, collection } = options;

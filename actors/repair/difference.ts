@@ -13,8 +13,8 @@ export interface Difference {
 type Encoded = Uint8Array | null;
 
 /**
- * Returns the ranges in which two replicas differ. `cuts` are the boundaries between the ranges, and `mine` and
- * `theirs` their digests; null if unknown. Neighbouring ranges with an unknown digest are joined into one.
+ * Returns the ranges in which two replicas differ. `cuts` are the boundaries between the ranges. `mine` and `theirs`
+ * have one digest per range, or null if it is unknown. Neighbouring ranges with an unknown digest are joined into one.
  */
 export function differences(
   cuts: readonly Cut[],

@@ -7,7 +7,7 @@
 import type { ObjectHash } from "../objects/hash.ts";
 import { compareBytes, equalBytes, putU32, u32At } from "../runtime/bytes.ts";
 
-/** A boundary between ranges of keys, directly after this key. Null is the beginning or the end of the partition. */
+/** A boundary between two key ranges, given as the last key before it. Null: the start or the end of the partition. */
 export type Cut = Uint8Array | null;
 
 export function isSameCut(a: Cut, b: Cut): boolean {

@@ -114,7 +114,7 @@ export interface ExchangeOptions {
 }
 
 export interface Outcome {
-  /** Whether both replicas (with `isOneWay`, only this node's) have everything that either had at the beginning. */
+  /** Whether each replica now has all that the other had at the start. With `isOneWay`, only this node must have it. */
   readonly ok: boolean;
   /** Whether the exchange ran to its end. Unlike `ok`, this is also true if damaged objects were skipped. */
   readonly isThrough: boolean;

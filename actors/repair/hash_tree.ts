@@ -180,14 +180,14 @@ export class HashTree {
     }
   }
 
-  /** Rebuilds the first part of a leaf from a page of keys that ends inside it. The rest stays a separate leaf. */
+  /** Rebuilds the first part of a leaf from the keys `inside`. The rest of the leaf becomes a separate leaf. */
   #learnPart(index: number, inside: readonly HashedKey[]): void {
     const found = digestOf(inside);
     const leaves = leavesOf(inside, this.leafKeys);
     if (leaves.at(-1)!.keys === 0) leaves.pop();
     else leaves.at(-1)!.upTo = inside.at(-1)!.key.slice();
     const rest: Leaf = { ...this.#leaves[index]! };
-    // If part of the leaf has more keys than were recorded for all of it, its digest was wrong. Mark the rest unknown.
+    // If this part alone has more keys than the leaf's digest counts, that digest was wrong. Then `rest` is unknown.
     rest.isKnown &&= found.keys <= rest.keys;
     if (rest.isKnown) add(rest, -found.keys, -found.low, -found.high);
     this.#replace(index, [...leaves, rest]);

@@ -85,7 +85,10 @@ async function drive(
   return true;
 }
 
-/** Whether a leaving node has handed over all data and hints, and knows ring version `since`. Null: this node. */
+/**
+ * Whether a leaving node has handed over all data and hints, and knows ring version `since`. If `node` is null, checks
+ * this node.
+ */
 export async function holdsNothing(
   refs: Pick<Context, "ref">,
   node: NodeId | null,

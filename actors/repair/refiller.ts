@@ -152,7 +152,8 @@ export function fateOf(
 ): "wait" | "rebuild" | "merge" {
   const known = standings.filter((one) => one !== undefined);
   if (known.length < standings.length) return "wait";
-  // Keep the copy if it is the only one. Also keep it if no tombstone was ever collected: no delete can be undone.
+  // Keep the copy if it is the only one. Also keep it if no tombstone was ever collected, because then a merge cannot
+  // bring a deleted key back.
   if (known.length === 0 || Math.max(sealed, ...known.map((one) => one.sealed)) === 0) return "merge";
   const isLossy = known.some(({ isSerious, incomplete }) => isSerious && incomplete.includes(partition));
   return isLossy ? "merge" : "rebuild";

@@ -81,7 +81,7 @@ export class Collection {
     return this.#epochs.sealed;
   }
 
-  /** Whether this node knows the last rounds of tombstone collection. Always true for the only member of a cluster. */
+  /** Whether this node's round numbers of tombstone collection are surely up to date. True if it is the only member. */
   get isSure(): boolean {
     return this.#trust === "sure" || this.options.members().every((id) => id === this.options.node);
   }
@@ -95,7 +95,7 @@ export class Collection {
     return { ...this.#epochs, isSure: this.isSure };
   }
 
-  /** Starts tombstone collection round `epoch`. False if the round is old, or if this node's state may be outdated. */
+  /** Starts tombstone collection round `epoch`. False if it is not new, or if this node may have missed rounds. */
   announce(epoch: number): Promise<boolean> {
     return this.#advance(this.isSure && epoch > this.announced, { announced: epoch });
   }
@@ -142,8 +142,8 @@ export class Collection {
   }
 
   /**
-   * Records a member's report on the progress of tombstone collection. This node adopts the highest reported round
-   * numbers as soon as one up-to-date member has reported, or else when all other members have.
+   * Records the round numbers that a member has reported. This node adopts the highest reported numbers when a member
+   * that is `sure` has reported, or when all other members have reported.
    */
   #learn(from: NodeId, said: Said): void {
     this.#heard.set(from, said);

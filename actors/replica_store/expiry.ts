@@ -61,8 +61,8 @@ export class Expiry {
   }
 
   /**
-   * Reads one page of a partition and returns its expired keys. Returns null if no key can have expired yet. `turnOf`
-   * returns the position of this node among the owners of a partition; -1 if it is not an owner.
+   * Reads one page of a partition and returns the expired keys in that page. Returns null if no key is due yet.
+   * `turnOf` returns the position of this node among the owners of a partition; -1 if this node is not an owner.
    *
    * @throws {EngineError} `io`
    */

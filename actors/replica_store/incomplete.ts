@@ -36,7 +36,7 @@ export class IncompletePartitions {
 
   constructor(readonly options: IncompleteOptions, public ring: Ring) {}
 
-  /** The number of incomplete partitions, without those that are only copied because the ring changes. */
+  /** The number of incomplete partitions. Partitions that this node copies because the ring changes do not count. */
   get size(): number {
     return this.#losses.size - this.awaited;
   }
@@ -64,7 +64,7 @@ export class IncompletePartitions {
     return { ring: this.ring, losses };
   }
 
-  /** Whether the partition has lost no more data since it got the id `lossId`. Otherwise it must be fetched again. */
+  /** Whether `lossId` identifies the partition's latest loss of data. Each loss gets a new id. */
   isLatest(partition: number, lossId: string): boolean {
     return this.#losses.get(partition)?.lossId === lossId;
   }
@@ -80,7 +80,7 @@ export class IncompletePartitions {
     for (const partition of partitions) if (this.#canRefill(partition)) this.#losses.set(partition, loss);
   }
 
-  /** Saves a note that a partition lacks data. Call it before discarding records, and discard none if it is false. */
+  /** Saves a note that a partition lacks data. Call this before discarding records. If it returns false, keep them. */
   async lose(partition: number): Promise<boolean> {
     if (!this.#canRefill(partition)) return true;
     this.lack([partition]);

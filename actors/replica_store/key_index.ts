@@ -15,7 +15,7 @@ import type { ReplicaStoreCore } from "./options.ts";
 import type { ReplicaStoreProtocol } from "./protocol.ts";
 import { Trees } from "./trees.ts";
 
-/** The most keys that {@link KnownKeys} remembers for one partition. `MOST` limits those of all partitions together. */
+/** {@link KnownKeys} remembers at most `MOST_OF_ONE` keys per partition, and at most `MOST` keys in total. */
 const MOST_OF_ONE = 1_000;
 const MOST = 65_536;
 
@@ -26,7 +26,7 @@ const SURVEY_AGAIN_MS = 1_000;
 export class KeyIndex {
   /** Keys that hold only tombstones. */
   readonly tombstones = new KnownKeys(isDeleted);
-  /** Keys with a value whose version vector or list of replaced requests has become long (`objects/history.ts`). */
+  /** Keys that are not deleted, and have enough old metadata to be worth a cleanup (`objects/history.ts`). */
   readonly histories: KnownKeys;
   readonly expiry: Expiry;
   readonly trees: Trees;
@@ -67,7 +67,7 @@ export class KeyIndex {
     this.trees.forget(partition);
   }
 
-  /** Rescans a partition for more keys to clean up, if its list of such keys had overflowed and is now empty. */
+  /** The lists of keys to clean up are limited. Rescans a partition that had more such keys, once its list is empty. */
   surveyExhausted(): void {
     for (const known of [this.tombstones, this.histories]) {
       const partition = known.takeExhausted();
@@ -96,8 +96,8 @@ export class KeyIndex {
 }
 
 /**
- * A bounded set of the keys that need cleanup, as selected by the predicate `isOne`. Keys that exceed the bound are
- * left out. When the remembered keys of a partition are cleaned up, the store rescans it to find the rest.
+ * The keys that need cleanup; the predicate `isOne` selects them. When the set is full, further keys are left out.
+ * After the remembered keys of a partition are cleaned up, the store scans the partition again to find the rest.
  */
 export class KnownKeys {
   size = 0;
@@ -141,7 +141,7 @@ export class KnownKeys {
     this.#more.delete(partition);
   }
 
-  /** Returns a partition to rescan, or null. Its list of keys to clean up had overflowed and is now empty. */
+  /** Returns a partition to rescan: some of its keys did not fit in this set, and the rest are gone. Null if none. */
   takeExhausted(): number | null {
     if (this.size >= MOST) return null;
     for (const partition of this.#more) {

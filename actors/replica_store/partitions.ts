@@ -146,8 +146,8 @@ export class Partitions {
     const gained = this.ownership.takeRing(ring);
     const { awaited, incoming } = this.ownership;
     this.incomplete.takeRing(ring, awaited, incoming);
-    // Normally a node has copied a partition before it becomes an owner. But if this node has missed a version of the
-    // ring, its data directory may be an old backup without this copy. So it must fetch the partition again.
+    // Normally a node copies a partition before it becomes an owner. But a node that has skipped a ring epoch may run
+    // on an old backup, made before it copied the partition. So it must fetch every partition that it gains.
     const isUnseen = ring.clusterId === before.clusterId && ring.epoch > before.epoch + 1;
     const unfetched = new Set(gained.filter((partition) => isUnseen || incoming.has(partition)));
     this.incomplete.lack([...unfetched].filter((partition) => !incoming.has(partition)));
@@ -217,7 +217,7 @@ export class Partitions {
     const wasComplete = !this.incomplete.has(partition);
     const isSaved = this.incomplete.lose(partition);
     if (wasComplete) {
-      // The hash tree still contains the hash of the damaged record, so other owners would not notice the loss.
+      // Recompute the hash tree. It still includes the damaged record, which would hide the loss from other owners.
       this.index.trees.resurvey(partition);
       this.#refill();
     }

@@ -58,7 +58,7 @@ export type PartitionEntry = Shaped<typeof partitionEntry>;
 
 const held = { object: nullable(object), stamp: optional(stamped.stamp) };
 const refused = { epoch: optional(integer(1)) };
-/** The reply to `inspect`: the answer to a read, as a control message. */
+/** Validates the reply to `inspect`. The reply has the same fields as the answer to a read. */
 const inspected: Shape<ReadAnswer> = outcome(
   record(held),
   tagged("code", {
@@ -83,7 +83,7 @@ export interface VersionRequest extends Placement, Traced {
   readonly ttlMs?: number | undefined;
   /** See `PutRequest.expiresMs`. */
   readonly expiresMs?: number | undefined;
-  /** Whether the write also overwrites values that the client has not read. Used if the key has only one replica. */
+  /** Whether the write also overwrites values that the client has not read. Set only if this is the only replica. */
   readonly replace?: boolean | undefined;
   /** See `PutRequest.contentType`. */
   readonly contentType?: string | undefined;
@@ -132,7 +132,7 @@ export interface Losses {
   readonly losses: readonly Loss[];
   /** The partitions whose copies may be outdated: see `outdated.ts`. */
   readonly outdated: readonly number[];
-  /** The partitions whose copies may become outdated when the store rewrites its damaged files. */
+  /** The partitions with data in damaged files. Rewriting these files may bring back older records. */
   readonly damaged: readonly number[];
 }
 

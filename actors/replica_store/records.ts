@@ -12,7 +12,7 @@ import type { EncodedObject } from "../objects/ids.ts";
 /** Why a record cannot be read. `unreadable`: the disk cannot read it now. `unavailable`: the store is closed. */
 export type RecordTrouble = "unreadable" | "unavailable";
 
-/** Stands in for a record with a bad checksum. Empty bytes fail to decode, so the coordinator repairs this replica. */
+/** Returned in place of a damaged record. The coordinator cannot decode empty bytes, so it repairs this replica. */
 const DAMAGED: EncodedObject = new Uint8Array(0);
 
 export class Records {

@@ -37,13 +37,13 @@ export const REMOVAL_MESSAGES = {
       ok: flag,
       /** One object hash for each requested key; null if the object has no tombstones or write history to remove. */
       hashes: list(nullable(FIELD.hash), PAGE_ENTRIES),
-      /** With `withHistories`: the history of each object that has a hash. Null if the reply is too large for it. */
+      /** Only if `withHistories` is set: each key's write history. Null if its hash is null, or the reply is full. */
       histories: optional(list(nullable(history), PAGE_ENTRIES)),
     }),
   },
   /**
-   * Remove tombstones and write history from objects that still have these hashes. An object that has changed since
-   * loses only `history`. Returns how many objects lost something.
+   * Remove tombstones and write history from objects that still have these hashes. If an object has another hash,
+   * remove only the history that the request lists in `history`. Returns how many objects were changed or removed.
    */
   remove: {
     body: record({

@@ -268,8 +268,8 @@ class ReplicaStore {
     const refusal = this.#misplaced(body) ??
       (core.isStale(body.stamp, collection.sealed) ? { code: "collected" } : null) ??
       (this.#partitions.isBarred(body.partition) ? { code: "unavailable" } : null);
-    // Fast path: do not decode an object with a single plain value (`simple.ts`). Exception: its version vector has a
-    // higher counter for this store than the store has issued. The slow path then gives the store a new writer id.
+    // Fast path: do not decode an object with a single plain value (`simple.ts`). Take the slow path if the object's
+    // version vector has a counter for this store that the store has not issued yet. The store then needs a new id.
     const isSimple = refusal === null && core.isSimple(body.object) &&
       counterIn(body.object, objects.dots.actorId) <= objects.dots.issued;
     const incoming = isSimple ? null : objects.accept(body, refusal);

@@ -128,7 +128,7 @@ export class Trees {
     this.#settle(partition, tree);
   }
 
-  /** Forgets the tree of a partition that is dropped. If the partition still has records, the tree is built again. */
+  /** Discards a partition's hash tree after a drop. A new tree is built from any records that remain. */
   forget(partition: number): void {
     this.#leftOut.delete(partition);
     this.resurvey(partition);
@@ -236,7 +236,7 @@ export class Trees {
     this.parts.objects.log.error(message, { partition });
   }
 
-  /** Reads and hashes a batch of records; null on failure. `isMet`: they are already indexed, so skip decoding. */
+  /** Reads and hashes a batch of records; null on failure. With `isMet`, the records are known and are not decoded. */
   async #read(partition: number, after: Cut, limits: Limits, isMet = false): Promise<Slice | null> {
     const { core, objects } = this.parts;
     if (objects.isClosed) return null;

@@ -1,6 +1,6 @@
 import type { NodeId } from "../objects/ids.ts";
 
-/** Cancels the requests to a member when the connection to it breaks, because the answers may be lost. */
+/** Cancels the pending requests to a member when its connection breaks, because the answers may be lost. */
 export class Questions {
   readonly #cancels = new Map<NodeId, AbortController>();
 

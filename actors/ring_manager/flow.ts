@@ -7,7 +7,7 @@
  * just enough to make one more arc tight. This is fast if there are few different costs.
  */
 
-/** A network of arcs with capacities and costs. Both are integers of at least 0. */
+/** A flow network. Each arc has a capacity and a cost, which are integers of at least 0. */
 export class Flow {
   readonly #nodes: number;
   /** The target node of each arc. Arc number i is stored at index 2i, and its reverse (residual) arc at 2i + 1. */

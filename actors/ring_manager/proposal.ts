@@ -23,7 +23,7 @@ export interface ProposalInput {
   readonly ring: Ring;
   /** The proposed next ring. To end a vote that another proposer left unfinished, pass `unchanged(ring)`. */
   readonly next: Ring;
-  /** If true, the change needs a promise from every member, and every member must be empty: see `commit.ts`. */
+  /** If true, every member must give its Paxos promise and must hold no data: see `commit.ts`. */
   readonly fence: boolean;
   /** Higher than every ballot that the proposer knows. */
   readonly ballot: Ballot;
@@ -63,7 +63,7 @@ export class Proposal {
   /** The highest-ballot ring that a member reports as accepted. Paxos requires proposing it instead of our own ring. */
   #pending: { readonly ballot: Ballot; readonly ring: Ring } | null = null;
   #value: Ring | null = null;
-  /** The failure to report if the change was abandoned in phase 1. Phase 2 may still run, to unblock client writes. */
+  /** Why the change was abandoned. It is reported after the vote on a no-op ring, which unblocks client writes. */
   #verdict: ProposalOutcome | null = null;
   #isOver = false;
 

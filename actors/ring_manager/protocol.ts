@@ -21,7 +21,7 @@ export const RING_MANAGER_MESSAGES = {
   accept: { body: acceptRequest, reply: acceptReply },
   /** Return the epoch and the checksum of this member's ring, and whether the member may vote on the next ring. */
   voter: { body: record({}), reply: record({ ...digest, votes: flag }) },
-  /** Give a member that was restored from a backup its vote back, if its ring has this epoch and checksum. */
+  /** Let a member vote again after it was restored from a backup. Its ring must have this epoch and checksum. */
   restoreVote: { body: record(digest), reply: record({ ok: flag }) },
 };
 

@@ -192,7 +192,7 @@ function checkOwners(ring: Ring): string | null {
   return null;
 }
 
-/** Returns the valid numbers of owners per partition. A join or leave may change that number; then both are valid. */
+/** Returns how many owners a partition may have. During a join or leave, the old and the new number are both valid. */
 function copiesOf({ n, members, change }: Ring): ReadonlySet<number> {
   const isGrowingOrShrinking = change !== null && (change.joining ?? change.leaving) !== null;
   const least = isGrowingOrShrinking ? members.length - 1 : members.length;

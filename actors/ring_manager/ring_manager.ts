@@ -66,7 +66,7 @@ type Inquirer = { inquire: [Record<never, never>, void] };
 
 class RingManager {
   #vote: Acceptor;
-  /** The start of the timeout for a vote that blocks client writes. It is reset at each attempt to end the vote. */
+  /** When a vote began to block client writes, or when this node last asked for the outcome of that vote. */
   #fencedAt: number;
   /**
    * True if this node was joining a cluster and failed to save that cluster's ring. The ring may have reached the disk

@@ -23,7 +23,7 @@ import type { ByteWriter } from "./byte_writer.ts";
 import { encodeUtf8 } from "./bytes.ts";
 import type { Flat, Same } from "./shape.ts";
 
-/** Writes and reads values of one type. `flags` are those of the {@link struct} that the value is a field of. */
+/** Writes and reads values of one type. If the value is a field of a {@link struct}, `flags` are the struct's flags. */
 export interface Layout<T> {
   write(to: ByteWriter, value: T, flags?: number): void;
   /** Calls `from.fail` if the bytes are not valid. Byte arrays in the value share the memory of the input. */
@@ -113,12 +113,12 @@ export function array<T>(count: Layout<number> | null, item: Layout<T>): Layout<
   };
 }
 
-/** One of several texts, as its position in `words`. So only append to `words`. */
+/** One of the texts in `words`, encoded as its index. Add new texts only at the end, so that no index changes. */
 export function word<T extends string>(words: readonly T[]): Layout<T> {
   return variants(...words.map((one) => constant(one)));
 }
 
-/** The position of the first layout that fits the value, in one byte, and then the value in this layout. */
+/** Writes a value with the first of `layouts` that fits it. One byte before the value holds that layout's index. */
 export function variants<L extends readonly Layout<unknown>[]>(...layouts: L): Layout<LaidOut<L[number]>> {
   return {
     write(to, value) {
@@ -153,7 +153,7 @@ export function checked<T>(inner: Layout<T>, isValid: (value: T) => boolean, pro
   };
 }
 
-/** Writes `none`, which is null or undefined, as the value `written`. */
+/** A field that may be `none` (null or undefined). In the encoding, the value `written` stands for `none`. */
 export function noneAs<T, N extends null | undefined>(inner: Layout<T>, none: N, written: T): Layout<T | N> {
   return {
     write: (to, value) => inner.write(to, value ?? written),
@@ -165,7 +165,7 @@ export function noneAs<T, N extends null | undefined>(inner: Layout<T>, none: N,
   };
 }
 
-/** A field that exists from a minor version of the protocol on. In older versions it is read as `before`. */
+/** A field that was added in protocol version `minor`. Reading it from an older message returns the value `before`. */
 export function since<T, const B>(minor: number, inner: Layout<T>, before: B): Layout<T | B> {
   return {
     ...inner,
@@ -186,7 +186,7 @@ export function flag(mask: number): Layout<boolean> {
   };
 }
 
-/** An optional boolean that is stored as one of two flags. If `no` is 0, false is read as an absent field. */
+/** An optional boolean: true sets the flag `yes`, false sets the flag `no`. If `no` is 0, false is read as absent. */
 export function option(yes: number, no = 0): Layout<boolean | undefined> {
   return {
     mask: yes | no,
@@ -202,7 +202,7 @@ export function optional<T>(mask: number, inner: Layout<T>): Layout<T | undefine
   return { ...flagged(mask, mask, inner, undefined), isOptional: true };
 }
 
-/** A field that may be null. The flag `mask` says either that the field `follows` or that it is `null`. */
+/** A field that may be null. `says` tells what it means if the flag `mask` is set: a value follows, or it is null. */
 export function nullable<T>(mask: number, says: "follows" | "null", inner: Layout<T>): Layout<T | null> {
   return flagged(mask, says === "follows" ? mask : 0, inner, null);
 }
@@ -216,7 +216,7 @@ function flagged<T, N>(mask: number, present: number, inner: Layout<T>, none: N)
   };
 }
 
-/** The parts of a frame's header that messages contain as fields. The reader of a frame has them. */
+/** The fields of a frame's header that can be copied into a decoded message. The frame's reader provides them. */
 export interface FrameHeader {
   readonly number: number;
   readonly sender: string;
@@ -249,7 +249,7 @@ export function struct<F extends Fields>(fields: F): Layout<StructOf<F>> {
   const names = all.filter((name) => name !== "flags");
   const having = (part: keyof Layout<unknown>) => names.filter((name) => fields[name]![part]);
   const known = names.reduce((sum, name) => sum | (fields[name]!.mask ?? 0), 0);
-  /** Returns one piece of source for each name. `$key` is the layout of the field `key`, and `_key` is its value. */
+  /** Repeats `source` for each field in `some`. In `source`, `$NAME` is the field's layout and `_NAME` its value. */
   const each = (some: string[], source: string) =>
     some.map((name) => source.replaceAll("NAME", name)).join("");
   const flagsAt = all.includes("flags") ? all.indexOf("flags") : names.length;
@@ -279,7 +279,7 @@ export function struct<F extends Fields>(fields: F): Layout<StructOf<F>> {
 }
 
 /**
- * Gives a layout a type `T` of the public API. JSR demands that such types are written out, so they cannot be derived.
+ * Gives a layout the public type `T`. The JSR registry demands that public types are written out, not inferred.
  * The call compiles only if `T` and the layout have exactly the same fields.
  */
 export function published<T>(): <U>(layout: Layout<U> & Same<T, U>) => Layout<T> {

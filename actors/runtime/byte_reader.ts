@@ -97,7 +97,7 @@ export class ByteReader {
     return this.source.subarray(at, at + sizeBytes);
   }
 
-  /** Read `sizeBytes` bytes that the caller may keep. A reader of large shared buffers may copy them. */
+  /** Read `sizeBytes` bytes that the caller may keep. A subclass may return a copy, so that its buffer can be freed. */
   bytes(sizeBytes: number): Uint8Array {
     return this.view(sizeBytes);
   }

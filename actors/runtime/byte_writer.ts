@@ -8,7 +8,7 @@ const scratch = new DataView(new ArrayBuffer(8));
 
 /** Writes fields into a buffer. `byte_reader.ts` has an example. */
 export class ByteWriter {
-  /** The minor version of the protocol that the reader speaks. Fields of later versions are left out. */
+  /** The minor protocol version of the receiver. Fields that were added in later versions are not written. */
   minor = 0;
   protected target: Uint8Array<ArrayBuffer>;
   protected next = 0;

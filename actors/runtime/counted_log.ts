@@ -39,7 +39,7 @@ export interface CountedLogOptions {
   readonly log: Log;
   /** Tells when a counting period is over. */
   readonly clock: Clock;
-  /** Write every line and no counts. This helps to find a bug. Default false. */
+  /** Write repeated lines too, instead of counting them. This helps to find a bug. Default false. */
   readonly isVerbose?: boolean;
 }
 

@@ -53,7 +53,7 @@ export const LIMITS = {
   partitions: 65536,
   /** Limit on members × partitions of a ring. Assigning partitions to members takes 100 bytes of memory per pair. */
   claimCells: 4_194_304,
-  /** Ids of removed members. A ring remembers them for ever; at the limit no more members can be removed. */
+  /** The most ids of removed members in a ring. The ids are kept for ever, so at the limit no member can be removed. */
   removedMembers: 65_536,
   /** Replicas of a key (N). */
   replicas: 16,
@@ -63,7 +63,7 @@ export const LIMITS = {
   messagesPerSlice: 64,
   /** Messages that a node handles before the event loop can serve sockets and timers again. */
   messagesPerTurn: 10_000,
-  /** Messages of one node whose senders wait for a reply (asks). */
+  /** Requests (`ask`) on one node that wait for a reply at the same time. */
   asks: 65536,
   /** Client connections of one node. */
   connections: 4096,

@@ -12,7 +12,7 @@ function scramble(block: number): number {
   return Math.imul((k << 15) | (k >>> 17), C2);
 }
 
-/** The unsigned 32-bit hash of `bytes`, or of the part from `start` to `end`, which is cheaper than creating a view. */
+/** The unsigned 32-bit hash of `bytes` from `start` to `end`. Passing offsets is cheaper than creating a subarray. */
 export function murmur3(bytes: Uint8Array, seed = 0, start = 0, end: number = bytes.length): number {
   const length = end - start;
   const tail = start + (length & ~3);

@@ -29,8 +29,8 @@ export function linkFaults(active: readonly Fault[]): LinkFaults {
 }
 
 /**
- * Compute a simulated disk's settings from its active faults, `own`. A `no-space` fault caps the disk a little above
- * `usedBytes`. `capacityBytes` is the current cap, and keeps the new cap from rising as files grow during the fault.
+ * Compute a simulated disk's settings from its active faults, `own`. A `no-space` fault sets the disk's capacity a
+ * little above `usedBytes`, but never above the current `capacityBytes`. Otherwise it would grow with the files.
  */
 export function diskFaults(own: readonly Fault[], usedBytes: number, capacityBytes: number): DiskFaults {
   const healthy = new DiskFaults();

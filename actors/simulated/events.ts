@@ -69,7 +69,7 @@ export class Events {
     return [...this.#trace.slice(oldest), ...this.#trace.slice(0, oldest)];
   }
 
-  /** Run `task` after a delay. `label` describes the event in the trace, with a checksum if the event carries data. */
+  /** Run `task` after a delay. `label` is the text of the event in the trace. */
   schedule(delayMs: number, owner: Process | null, label: string, task: () => void): Timer {
     const delay = delayMs > 0 ? delayMs : 0;
     const event: Scheduled = { at: this.now + delay, sequence: this.#sequence++, owner, label, task };

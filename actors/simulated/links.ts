@@ -39,11 +39,11 @@ export type Travelling =
   | ("connect" | "welcome" | "refuse" | "end" | "reset")
   | ("unit" | "lost" | "stray" | "again");
 
-/** A message between two machines, as reported to the `onMessage` callback. Its times are true simulation time. */
+/** A message between two machines, as reported to the `onMessage` callback. Times use the simulation's clock. */
 export type SeenMessage = {
   readonly connection: number;
   readonly from: string;
-  /** The receiving machine. If no machine has the requested host name, this is the host name. */
+  /** The receiving machine, or the requested host name if no such machine exists. */
   readonly to: string;
   readonly what: Travelling;
   /** Do not change these bytes: the receiver reads the same array. */

@@ -39,7 +39,7 @@ export function measuredOf(
   return { workload, seconds: rounded(seconds), ...all };
 }
 
-/** The report warns if the benchmark failed to send more than this fraction of the requests of its target rate. */
+/** The report warns if more than this fraction of the scheduled requests were never sent. */
 const LATE = 0.01;
 
 const HEADINGS = "workload,request,>per second,>p50 ms,>p95 ms,>p99 ms,>p99.9 ms,>max ms,failed".split(",");

@@ -30,7 +30,7 @@ import { remaining } from "../wire/control_codec.ts";
 import type { Frame } from "../wire/frame.ts";
 import { DONE, FAILED, GOT } from "../wire/messages/requests.ts";
 
-/** The message types that answer reads and writes. Each such answer widens the connection's request window. */
+/** The answers to reads and writes. Each one raises the limit of requests under way on its connection (`Window`). */
 const COUNTED: ReadonlySet<number> = new Set([GOT.number, DONE.number, FAILED.number]);
 
 /**
@@ -200,7 +200,7 @@ export class Calls {
     }
   }
 
-  /** Called when the members have changed. The client will soon ask a node who owns the partitions now. */
+  /** Called when the members have changed. Makes the client fetch the ring again soon. */
   onMembers(): void {
     this.#askForRingAt = 0;
   }
@@ -337,7 +337,7 @@ export class Calls {
     if (this.#pending.size > 0) this.#startBeat();
   }
 
-  /** Fail a call that is past its deadline. Send it to another node if its node is unresponsive, or to hedge a read. */
+  /** Fail a call that is past its deadline. Also ask another node if the call's node is silent, or a read is slow. */
   #look(pending: Pending, now: number): void {
     const { call, awaited, failure } = pending;
     const isSent = awaited.length > 0;

@@ -7,7 +7,7 @@ import { didYouMean } from "./suggest.ts";
 /** Bytes, or text that is sent as UTF-8. */
 export type Bytes = Uint8Array | string;
 
-/** Returns a copy, because the caller may change its own array while the call waits. */
+/** Encodes text as UTF-8. Copies an array, because the application may change it before the request is sent. */
 export function toBytes(bytes: Bytes): Uint8Array {
   if (bytes instanceof Uint8Array) return bytes.slice();
   if (typeof bytes !== "string") throw new TypeError(`expected bytes or text, not ${typeof bytes}`);

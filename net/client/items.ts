@@ -17,7 +17,7 @@ import { GetResult, type Written, written } from "./found.ts";
 import type { GetSuccess, PutSuccess } from "../../actors/coordinator/protocol.ts";
 import type { WriteOptions } from "./requests.ts";
 
-/** The methods of `verbs.ts` that items use. Naming the class itself would make all its parts public types. */
+/** The methods that this file needs from the class in `verbs.ts`. Using the class as a type would make it public. */
 interface Verbs {
   get(key: Uint8Array, options: GetOptions): Promise<Outcome<GetSuccess>>;
   write(key: Uint8Array, value: Uint8Array | null, options: WriteOptions): Promise<Outcome<PutSuccess>>;

@@ -9,7 +9,7 @@ import type { Window } from "../wire/window.ts";
 
 /** How often the client checks for slow calls and silent nodes, while calls are under way. */
 export const BEAT_MS = 20;
-/** The client closes a connection if it waits for an answer during this many checks (3 s), and receives nothing. */
+/** The client closes a connection if the node owes an answer, but stays silent for this many checks (3 s). */
 const GIVE_UP_BEATS = 3_000 / BEAT_MS;
 
 /** After this many slow or failed calls in a row, the client avoids a node for a while. */
@@ -17,14 +17,14 @@ const MOST_FAULTS = 3;
 /** How long a node with too many faults is avoided. Each further fault doubles the time, up to `REST_MAX_MS`. */
 const REST_MIN_MS = 1_000;
 const REST_MAX_MS = 30_000;
-/** If a node takes longer than this to refuse a call, the client avoids it for ten times the duration of that call. */
+/** If a node takes this long or longer to refuse a call, the client avoids the node for ten times the time it took. */
 const LATE_MS = 500;
 
 /** How usable a node is, as a number. The client prefers nodes with a lower number. */
 export const FITNESS = {
   /** No problem with the node is known. */
   fit: 0,
-  /** The node works, but it is outside the client's zone. Used only if the client's zone has nodes of its own. */
+  /** The node works, but it is outside the client's zone. If that zone has no members, no node counts as `far`. */
   far: 1,
   /** The client avoids the node for a while, because it was too slow or failed to serve recent calls. */
   resting: 2,

@@ -123,7 +123,7 @@ export class Links {
     for (const { channel } of this.open) channel.close(CLOSED);
   }
 
-  /** Whether the client needs more connections to working nodes: to any members, or to members in its zone (`near`). */
+  /** Whether the client has too few working connections. With `near`, only members in the client's zone count. */
   #isShort(of: "all" | "near"): boolean {
     const fit = this.open.filter((link) =>
       !link.isRetired && !link.isTemporary && this.calls.fitnessOf(link) < FITNESS.silent &&

@@ -37,9 +37,9 @@ type Page<T> = Omit<T, "most" | "timeoutMs">;
 
 /** Requests are retried after these errors. `timeout` is included because a node may report it before the deadline. */
 const PASSING: ReadonlySet<ClientErrorCode> = new Set(["overloaded", "ring-changing", "timeout"]);
-/** After `too-many-siblings`, an update reads the key again and replaces all siblings. */
+/** An update is also retried after `too-many-siblings`: the retry reads the key again and replaces all siblings. */
 const PASSING_FOR_UPDATE: ReadonlySet<ClientErrorCode> = new Set([...PASSING, "too-many-siblings"]);
-/** The errors after which a listing is retried. The two extra codes let a listing survive the restart of a node. */
+/** A listing is also retried after `quorum-unmet` and `unavailable`, so that it survives the restart of a node. */
 const PASSING_FOR_LIST: ReadonlySet<ClientErrorCode> = new Set([...PASSING, "quorum-unmet", "unavailable"]);
 const RETRY_MIN_MS = 10;
 const RETRY_MAX_MS = 500;
@@ -60,7 +60,7 @@ export class Verbs {
     return this.#inTurn(key, "write", options, PASSING, writer);
   }
 
-  /** Read a key, merge its values, and write the result. If `merge` returns undefined, returns the read's context. */
+  /** Read a key, merge its values, and write the result. If `merge` returns undefined, nothing is written. */
   update(key: Uint8Array, merge: Merge, options: UpdateOptions): Promise<Outcome<PutSuccess>> {
     const { ttlMs, r, ...shared } = options;
     return this.#inTurn<PutSuccess>(key, "write", options, PASSING_FOR_UPDATE, (deadline) => {
@@ -162,7 +162,7 @@ export class Verbs {
     return { ...options, timeoutMs: Math.max(1, deadline - this.environment.clock.now()) };
   }
 
-  /** Run a call after earlier conflicting calls on its key. Repeat it while it fails with a code in `passing`. */
+  /** Wait for earlier conflicting calls on the key, then run the call. Retry it on the error codes in `passing`. */
   async #inTurn<T extends { readonly ok: true }>(
     key: Uint8Array,
     kind: TurnKind,
@@ -203,8 +203,8 @@ export class Verbs {
 
   /**
    * Wait for an event. Resolves to `done` when the event happens, to `late` at the time `until`, and to `aborted` if
-   * the caller aborts. `start` registers a callback for the event and returns a cancel function, or null to skip the
-   * wait.
+   * the caller aborts. `start` must register a callback for the event, and return a function that unregisters it.
+   * If `start` returns null instead, the result is `done` at once.
    */
   #wait(
     until: number,

@@ -167,7 +167,7 @@ export class Cluster implements AsyncDisposable {
   async connect(options: ConnectOptions & { readonly to?: readonly number[] } = {}): Promise<Client> {
     this.#mustRun("connect");
     const { to, ...rest } = options;
-    // A simulated node has an address even while it does not run.
+    // In a simulation, `to` may include a node that is down, because its address is known anyway.
     const addresses = to
       ? to.map((index) => this.simulation ? this.#machine(index).address : this.node(index).address)
       : this.addresses;

@@ -70,7 +70,7 @@ export class Machine {
     return this.#journal !== null;
   }
 
-  /** Start the node. If this fails, its process has ended, and the promise rejects. */
+  /** Start the node. If the start fails, kills the new process and rejects. */
   async start(): Promise<void> {
     const starts = ++this.#starts;
     try {

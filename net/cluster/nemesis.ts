@@ -153,7 +153,7 @@ export class Nemesis {
       ? this.nodes.filter((node) => node.shouldRun)
       : fault.nodes.flatMap((index) => this.nodes[index] ?? []);
     if (nodes.length === 0 && on !== "all") return;
-    // Skip a fault that destroys data if an affected node has not joined yet: that node has no backup for a repair.
+    // Destroy data only on nodes that have joined. The data of any other node has no replica from which to repair it.
     if (loses && !losersOf({ kind, nodes }).every((node) => node.isMember)) return;
     if (kind === "ring" && this.nodes.length < 4) return; // in a ring of up to 3 nodes, there is no link to cut
     this.#say(nodes, describeFault(fault), fault);
@@ -249,8 +249,8 @@ export class Nemesis {
     if (kind === "replace" && heir) {
       return await this.#join(heir, () =>
         replace().catch(async (error) => {
-          // A competing membership change may block this one. Cancel it, except after `heal()`: at that point it is the
-          // removal of a lost node, which must finish (seed 1760006807).
+          // Another membership change may block this replacement, so cancel that change. Do not cancel it after
+          // `heal()`: then it is the removal of a lost node, which must finish (seed 1760006807).
           if (!this.isOver) await this.#cancelOther(error);
           throw error;
         }));

@@ -4,7 +4,7 @@ import type { Machine } from "./machine.ts";
 /** Nodes in these states serve requests. In a cluster with fewer than N members, each node is `under-replicated`. */
 const SERVES: ReadonlySet<string> = new Set(["serving", "under-replicated"]);
 const POLL_MS = 250;
-/** If addresses have changed, nodes that do not serve after this time are restarted with all addresses as seeds. */
+/** If any node has changed its address, the nodes that still do not serve requests after this time are restarted. */
 const SEARCH_MS = 15_000;
 
 /** After faults, waits until all members serve again, and restarts those that cannot recover by themselves. */
@@ -48,7 +48,7 @@ export class Recovery {
     return states;
   }
 
-  /** Whether every node in `late` is still trying to join, and is not a member yet. `late`: nodes that do not serve. */
+  /** `late` lists the nodes that do not serve yet. Returns whether all of them are joining and are not members yet. */
   async #areStrangers(late: readonly (readonly [index: number, state: string])[]): Promise<boolean> {
     const serving = this.machines.findIndex(({ node }, index) =>
       node && late.every(([other]) => other !== index)

@@ -12,7 +12,7 @@ import { type Route, route } from "./route.ts";
 export const EVERY_MS = 3_000, UNSEEN_MS = 10_000;
 /** The time between two events of `/v1/events`. */
 const STATE_MS = 1_000;
-/** How many samples of the cluster's status this node keeps: 3 hours' worth if a dashboard is open, otherwise 10. */
+/** How many samples of the cluster's status this node keeps. They cover 3 hours (10 hours without a dashboard). */
 export const SAMPLES = 3_600;
 const ASK = { timeoutMs: 2_000 };
 

@@ -6,8 +6,8 @@ import { isLoopback } from "../../actors/runtime/address.ts";
 import { type HttpAnswer, type HttpRequest, NO_MEMORY, refusal } from "./message.ts";
 
 /**
- * Returns why a proxy and this node could disagree about where a request ends; null if they cannot. A client could then
- * hide a second request in the first one ("request smuggling"). `node:http` refuses most such requests, but not all.
+ * Returns why a proxy and this node could disagree about where a request ends; null if they cannot. Attackers use such
+ * requests to hide a second request ("request smuggling"). `node:http` refuses most of them, but not all.
  */
 export function doubtIn(
   { rawHeaders, httpVersion }: Pick<IncomingMessage, "rawHeaders" | "httpVersion">,

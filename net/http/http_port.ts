@@ -247,7 +247,7 @@ export class HttpPort {
   #onBadRequest({ code, message }: Error & { readonly code?: string }, socket: Socket): void {
     const waiting = this.#connections.get(socket)?.waiting ?? new Set();
     const [first] = waiting;
-    // If an earlier request is unanswered, just close the socket. The client would mistake an error for that answer.
+    // If an earlier request is unanswered, just close. The client would take our error as the answer to that request.
     const isEarlier = waiting.size > 1 || first !== undefined && (first.req.complete || first.headersSent);
     if (isEarlier || !socket.writable) return void socket.destroy();
     const isLate = code === "ERR_HTTP_REQUEST_TIMEOUT";

@@ -128,7 +128,7 @@ export function keyRoutes(
         },
       },
       async answer({ request, user, item, query }) {
-        // Simultaneous reads of a key share one result if they have no parameters. This saves memory for large values.
+        // Pass no `terms` if the query is empty. Simultaneous reads of the key then share one result, to save memory.
         const terms = Object.keys(query).length === 0 ? undefined : termsOf(query);
         const found = await requests.get(user, storedKeyOf(keyOf(item)), terms);
         return found.ok ? shown(found, request.headers, () => toHex(random.bytes(12))) : failed(found);

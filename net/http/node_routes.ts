@@ -1,4 +1,4 @@
-/** The routes that read or change the state of a node, and the class that sends their requests to the nodes. */
+/** The HTTP routes that read or change the state of a node. They use the class `Operators` to ask that node. */
 
 import type { User } from "../../actors/access/users.ts";
 import type { MemberState, OperatorProtocol } from "../../actors/operator/protocol.ts";

@@ -41,7 +41,7 @@ export class ClientSession {
   readonly #coordinator: Ref<CoordinatorProtocol>;
   readonly #inFlight = new InFlight();
   readonly #window = new Window();
-  /** Detects duplicate frames: maps the request number of each recent write to the timeout that its frame carried. */
+  /** Maps each recent write's request number to its timeout. A frame that repeats both values is a duplicate. */
   readonly #puts = new Recent<number, number>(LIMITS.requestsPerConnection);
   #wake: (() => void) | null = null;
 

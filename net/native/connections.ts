@@ -57,7 +57,7 @@ export class Connections {
   #refused = 0;
   readonly #clients = new Map<Channel, ClientSession>();
   readonly #peers = new Map<NodeId, PeerSession>();
-  /** When this node first refused a connection from another cluster, while it was still a single-node cluster. */
+  /** When this node, as the only member of its cluster, first refused a connection from another cluster. */
   #contactedSince: number | null = null;
   /** This node's state and the list of members, as last sent to the clients, in JSON. */
   #told = "";
@@ -205,7 +205,7 @@ export class Connections {
         version: verdict,
         facts: facts ? own : { ...own, pastBootIds: [] },
       });
-      // Allow messages of several frames from peers and to clients, because a message may carry all siblings of a key.
+      // A message from a peer or to a client may carry all siblings of a key, so it may span several frames.
       channel.open(verdict, facts ? { inBytes: LIMITS.messageBytes } : { outBytes: LIMITS.messageBytes });
       timer.cancel();
       this.#shaking.delete(channel);
@@ -253,8 +253,8 @@ export class Connections {
   }
 
   /**
-   * Refuse a peer if another process with the same node id is connected and alive. Peers send pings. So if the other
-   * process has been silent, its machine has probably lost power, and the new process may connect.
+   * Refuse a peer if another process with the same node id is connected and alive. A live process sends pings. If the
+   * connected process is silent for two ping intervals, its machine has probably lost power, and the peer may connect.
    */
   #refuseDuplicate({ nodeId, bootId, address }: Facts): Refused | null {
     const known = this.#peers.get(nodeId);
@@ -275,8 +275,8 @@ export class Connections {
   }
 
   /**
-   * Whether the refused node may be a member of a cluster that this node is just joining. When a cluster admits a node,
-   * its members connect to the node a moment before the node learns that it was admitted.
+   * Whether this node may be joining a cluster right now. The members of that cluster connect to this node a moment
+   * before this node learns that it was admitted. So it is normal that this node refuses them at first.
    */
   #mayBeJoining(): boolean {
     if (this.options.about?.().members.length !== 1) return false;

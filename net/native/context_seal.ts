@@ -14,7 +14,7 @@ import { concatBytes } from "../../actors/runtime/bytes.ts";
 const SEAL_BYTES = 8;
 
 export class ContextSeal {
-  /** @param keys returns the keys: the first one makes new seals, and all of them can check seals. May be empty */
+  /** @param keys returns the secret keys, if any. New seals use the first key; a seal made with any key is valid */
   constructor(readonly keys: () => readonly Uint8Array[]) {}
 
   /** Appends a keyed hash (the seal) to a context, so that a node notices if a client changes the context. */

@@ -54,7 +54,7 @@ export interface ListenerOptions {
   /** Counts the requests of clients, for the metrics. */
   readonly figures?: RequestFigures;
   readonly onPeer?: (node: NodeId) => void;
-  /** Called when a node tries to connect whose cluster has the same name as this one, but another id. */
+  /** Called when a node tries to connect with the same cluster name as this node, but another cluster id. */
   readonly onOtherCluster?: (address: string) => void;
   /** Called when two processes use one node id, because someone has copied a data directory. */
   readonly onDuplicate?: (node: NodeId, address: string) => void;

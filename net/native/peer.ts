@@ -32,7 +32,7 @@ export type PeerEvent = "connected" | "lost" | "refused";
 /** The facts that this node sends in handshakes, and callbacks for news about other members. */
 export interface PeerOptions {
   readonly facts: NodeFacts;
-  /** Called with what a member tells about itself, even if another member was expected at that address. */
+  /** Called with the facts that a peer sends in its handshake, even if this node expected a different member. */
   readonly onIntroduced?: (facts: Facts) => void;
   /**
    * Called when a connection opens, breaks or is refused. `forgotten` is set if the peer refused this node because this

@@ -26,7 +26,7 @@ export function faultOf({ to: { actor }, kind, body }: Envelope, partitions: num
 const MISPLACED = "a key is not valid, or does not belong to the partition";
 
 function faultOfPut({ forwarded, key, value, crc32c, adds }: PutRequest): string | null {
-  // The coordinator verifies the checksum of forwarded writes only.
+  // A peer's write must be marked as forwarded. Otherwise the coordinator would not verify its checksum.
   if (!forwarded) return "a write is not marked as forwarded";
   if (!isKey(key)) return "a key is empty or too long";
   return value === null && (adds || crc32c !== 0) ? "a delete is an increment or has a checksum" : null;

@@ -23,7 +23,7 @@ export interface Command {
   readonly arity: number;
   /** Absent if the command has no keys. */
   readonly keys?: Keys;
-  /** How many keys the command counts as, towards a connection's limit of keys in use. Default: its number of keys. */
+  /** A connection may use only `MOST_KEYS` keys at once. The command counts as this many; default: its actual keys. */
   keyCount?(parameters: Arguments): number;
   /** Whether the command changes keys. */
   readonly isWrite?: boolean;

@@ -24,7 +24,7 @@ import { Session } from "./session.ts";
 const SWEEP_MS = 250;
 /** How long a member may take to answer with the address of its Redis port. Afterwards, it is treated as down. */
 const ANSWER_MS = 300;
-/** How long the addresses of the Redis ports are used before the members are asked again. */
+/** How long this node caches the addresses of the members' Redis ports. */
 const FRESH_MS = 1_000;
 /** A client that has neither sent nor read anything for this long may be disconnected to make room for another one. */
 const IDLE_MS = 10_000;

@@ -63,7 +63,7 @@ export class Session {
   /** The replies that cannot be sent yet, in order. */
   readonly #replies: Place[] = [];
   readonly #inFlight = new InFlight();
-  /** Called when a reply was written or sent, or the connection was closed. */
+  /** Callbacks that wait until a reply is written or sent, or the connection is closed. */
   #waiters: (() => void)[] = [];
 
   /** @param id a number that no other connection of this port has had */
@@ -194,7 +194,7 @@ export class Session {
     return order.run(keys, () => hasRoom() ? run() : this.#until(hasRoom).then(run));
   }
 
-  /** Run a command. If the result is a promise, it rejects if the command fails. */
+  /** Run a command. An error that it throws becomes an error reply. A promise that it returns may still reject. */
   #run({ command, parameters }: Call): Reply | Promise<Reply> {
     try {
       return command.run(this, parameters);

@@ -100,7 +100,7 @@ function boundIn(unit: "score" | "lex", argument: Uint8Array, side: 1 | -1): (me
   }
   if (isOpen || argument[0] === CLOSED) return ({ name }) => isInside(compareBytes(name, rest));
   const end = latin1(argument);
-  // The error has the words of Redis. A valid end is `-` or `+`, or a name after `(` or `[`.
+  // A valid end of a range is `-`, `+`, `(name` or `[name`. The error message is the same as in Redis.
   if (end !== "-" && end !== "+") throw new ReplyError("ERR min or max not valid string range item");
   return () => isInside(end === "-" ? 1 : -1);
 }

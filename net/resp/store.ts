@@ -9,7 +9,7 @@ import { storedKeyOf } from "../../actors/objects/stored_key.ts";
 import { ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
 
-/** The first word of an error reply. Clients use it to recognise the kind of error. Other errors begin with `ERR`. */
+/** Maps a failure code to the first word of its error reply, which clients check. Codes not listed here get `ERR`. */
 const CODES: Partial<Record<Failure["code"], string>> = {
   forbidden: "NOPERM",
   "quorum-unmet": "CLUSTERDOWN",

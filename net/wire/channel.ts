@@ -12,7 +12,7 @@ import type { Version } from "../../actors/runtime/protocol_version.ts";
 import { type Header, type Message, writeMessage } from "./messages/message.ts";
 import { DiallingEnd, type SendTimes } from "./sent_at.ts";
 
-/** A socket write that takes this long was blocked until the peer read some data. So the peer must be alive. */
+/** If a socket write takes this long, it had to wait for the peer to read. Its completion shows the peer is alive. */
 const WAITED_MS = 1;
 
 /** A connection that reads and writes frames. Only small frames are accepted until the handshake is over. */

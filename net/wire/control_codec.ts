@@ -27,7 +27,7 @@ export class ControlCodec {
 
   /**
    * Write an envelope. Returns false if it is too large, or too many messages wait for replies. Throws a `RangeError`
-   * if the message is not in the registry, because such a message must not leave its node.
+   * if the message is not in `registry`, which lists the messages that may be sent to other nodes.
    */
   encode(writer: FrameWriter, envelope: Envelope): boolean {
     const { to, from, kind, body, ask, failure, deadline } = envelope;

@@ -59,7 +59,7 @@ export class Frame extends ByteReader implements FrameHeader {
   number = 0;
   /** Milliseconds until the deadline; 0 if there is none. */
   remainingMs = 0;
-  /** The send time in the frame's header. Both sides give it on the clock of the listening node: see `sent_at.ts`. */
+  /** The send time in the frame's header, always on the clock of the node that accepted the connection. */
   stamp = 0;
   /** The estimated time at which the frame was sent, converted to the local clock. */
   sentAt = 0;

@@ -61,7 +61,7 @@ export class FrameReader {
     return this.#end - this.#at + this.#partsBytes;
   }
 
-  /** Returns the place for the next bytes. After `next` has returned null, it has room for at least one byte. */
+  /** Returns the free part of the buffer, for incoming bytes. This part is never empty after `next` returned null. */
   space(): Uint8Array<ArrayBuffer> {
     const { length } = this.#bytes;
     const fits = this.#frameBytes > 0 && this.#at + this.#frameBytes <= length;

@@ -37,7 +37,7 @@ const DRIFT = 0.001;
 /** Timestamps in frame headers wrap around after this many milliseconds, which is about 50 days. */
 const TURN_MS = 2 ** 32 - 1;
 
-/** One side of a connection. `nowMs` is always the time of this side's own monotonic clock, in milliseconds. */
+/** Converts the send times of frames at one side of a connection. `nowMs` is this side's own monotonic time. */
 export interface SendTimes {
   /**
    * Returns the timestamp for the header of a frame that is sent now. Timestamps use the clock of the node that
@@ -51,7 +51,7 @@ export interface SendTimes {
   sentAt(stamp: number, nowMs: number): number;
 }
 
-/** The end of a connection that accepted it (the server). All frame timestamps use the server's clock. */
+/** The server's end of a connection. All frame timestamps use the server's clock. */
 export class ListeningEnd implements SendTimes {
   stamp(nowMs: number): number {
     return toWire(nowMs);
@@ -63,7 +63,7 @@ export class ListeningEnd implements SendTimes {
   }
 }
 
-/** The end of a connection that opened it (the client). It estimates the server's clock from received timestamps. */
+/** The client's end of a connection. It estimates the server's clock from the timestamps that it receives. */
 export class DiallingEnd implements SendTimes {
   /** How far the other side's clock is ahead of this side's; null before anything was read. */
   #aheadMs: number | null = null;

@@ -261,7 +261,7 @@ class BitcaskEngine implements Engine, Cleanable {
     this.#hints.forgetBefore(segment);
   }
 
-  /** Append a segment's live records to the log again. Skips damaged records, and finally throws if any were live. */
+  /** Append a segment's live records to the log again. Skips damaged records. If any was live, throws at the end. */
   *rewrite(segment: number, sliceBytes: number): Generator<number, void, void> {
     const journal = this.#journal;
     const keydir = this.#keydir;

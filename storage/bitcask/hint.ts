@@ -1,6 +1,6 @@
 /**
- * Encodes and decodes hint files. A hint file has the keys of a segment without the records, which is about a tenth of
- * the bytes. `storage/FORMAT.md` describes it, and says when the engine ignores it and reads the segment instead.
+ * Encodes and decodes hint files. A hint file has the keys of a segment but not the records, so it is about a tenth of
+ * the segment's size. `storage/FORMAT.md` describes the format, and says when the engine ignores a hint file.
  *
  * @module
  */

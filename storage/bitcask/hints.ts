@@ -20,7 +20,7 @@ import { decodeRecord } from "./codec.ts";
 import { decodeHint, type Hint, HINT_HEADER_BYTES, HINT_SUFFIX, HintEncoder, hintEntries } from "./hint.ts";
 import { Keydir } from "./keydir.ts";
 
-/** Writing a hint file pauses after this many bytes of its segment, so that other work can run. */
+/** To write a hint file, the segment is read in slices of this size. Other work can run between two slices. */
 const SLICE_BYTES = 256 * 1024;
 
 export class Hints {

@@ -65,7 +65,7 @@ export class Keydir {
     this.#count(entry, 1);
   }
 
-  /** Whether the change with this sequence number has the latest record of the key. */
+  /** Whether the key's current record was written by the change with this sequence number. */
   isLive(partition: number, key: Uint8Array, sequence: number): boolean {
     const entry = this.find(partition, key);
     return entry >= 0 && this.sequence[entry] === sequence;

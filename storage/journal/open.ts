@@ -155,7 +155,7 @@ async function inspect(
     undecodable.push({ kind: "corrupt", path, offset, detail: "the record cannot be decoded" });
   };
   const { damage: found, endedAt, digest } = await scanSegment(file, seed, sizeBytes, onRecord);
-  // Report a damaged header copy now, although no data is lost. Recovery may rewrite the segment, which hides it.
+  // Report a damaged header copy now, although no data is lost. A rewrite during recovery would hide the damage.
   if (isNewest && !header.isIntact) report("rebuilt", 0, "one of two copies of the header is damaged");
   for (const { offset, detail, isTorn } of found) {
     report(isNewest && isTorn ? "torn-tail" : "corrupt", offset, detail);
@@ -183,8 +183,8 @@ async function continueWith(
   if (header === null || endedAt === null || mustMend || loss !== null) {
     return await mend(options, newest, loss);
   }
-  // Truncate the trailing `END_RECORD` markers. If the previous process failed to sync them, they may never reach the
-  // disk, and would leave a hole before new records. Then sync, which also covers truncations by that process.
+  // Cut off the trailing `END_RECORD` markers. If their sync failed, they may never reach the disk, and would leave a
+  // hole before new records. The sync below also makes any truncation by the previous process durable.
   const file = disk.open(path, { write: true });
   try {
     file.truncate(endedAt);

@@ -46,7 +46,7 @@ interface Batch {
   /** The segment that the records are written to. Its file may not exist yet. */
   readonly segment: NewSegment;
   readonly buffer: RecordBuffer;
-  /** When the batch is written, everything before this offset of the segment is already durable. */
+  /** The segment is durable up to this offset before the write of this batch begins. */
   readonly durable: number;
   /** Resolves when the records are durable under the sync policy. Rejects if they could not be written or synced. */
   readonly settled: PromiseWithResolvers<void>;

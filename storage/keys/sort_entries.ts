@@ -65,7 +65,7 @@ function scatter(entries: Int32Array, words: Uint32Array, bucketOf: (word: numbe
   return starts;
 }
 
-/** Sort keys that are equal in their first `depth` bytes. `words` has their next four bytes, if already read. */
+/** Sort keys that share their first `depth` bytes. `words`, if given, has the next four bytes of each key. */
 function sortBehind(arena: Arena, entries: Int32Array, depth: number, words?: Uint32Array): void {
   const count = entries.length;
   if (count <= FEW) return void entries.sort((a, b) => arena.compare(a, b));

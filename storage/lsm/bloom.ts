@@ -21,7 +21,7 @@ export function filterHash(partition: number, keyHash: number): number {
   return Math.imul(hash, 0xc2b2ae35) >>> 0;
 }
 
-/** The distance between the bits that a key sets. It is the second hash, made by rotating the first. */
+/** The distance between the filter bits that a key sets. Rotating `hash` gives it, so no second hash is needed. */
 function stepOf(hash: number): number {
   return (hash >>> 17 | hash << 15) >>> 0;
 }

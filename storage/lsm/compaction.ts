@@ -56,7 +56,7 @@ export async function compact(tree: Tree, job: Job, turn: Turn): Promise<Changes
 export async function flush(tree: Tree, turn: Turn): Promise<void> {
   const [active, ...waiting] = tree.view.memtables;
   if (waiting.length === 0) return;
-  /** For each dropped partition, the highest memtable number (`age`) whose entries for that partition are discarded. */
+  /** Maps each dropped partition to an `age`. The partition's entries in memtables up to that age are discarded. */
   const drops = new Map<number, number>();
   for (const memtable of waiting) {
     for (const partition of memtable.drops) {
@@ -162,7 +162,7 @@ function begin({ manifest, options }: Tree, level: number, numbers: number[]): T
   return new TableWriter(file, { number, seed, blockBytes, compress: level >= compressFrom });
 }
 
-/** Wait for a sync. A failure makes the store refuse all writes, unless it only ran out of file descriptors. */
+/** Wait for a sync. If it fails, the store refuses all writes, unless the cause was a lack of file descriptors. */
 async function syncing(sync: Promise<void>): Promise<void> {
   try {
     await sync;

@@ -54,7 +54,7 @@ export class LsmEngine implements Engine {
   #closing: Promise<void> | null = null;
   /** Numbers of damaged tables that were already reported. */
   readonly #reported: Set<number>;
-  /** Caches the last result of `#later`, so that writes which share one sync also share one delayed promise. */
+  /** The last promise that `#later` returned. Writes that wait for the same sync (`durable`) share this promise. */
   #delayed: { readonly durable: Promise<void>; readonly later: Promise<void> } | null = null;
 
   constructor(tree: Tree, damage: readonly Damage[]) {
@@ -194,7 +194,7 @@ export class LsmEngine implements Engine {
     this.#background.wake();
   }
 
-  /** Resolves when `durable` has resolved and `delayMs` has passed. It always waits for a timer, so other work runs. */
+  /** Resolves when `durable` has resolved and `delayMs` has passed. Even a delay of 0 lets other work run first. */
   #later(durable: Promise<void>, delayMs: number): Promise<void> {
     if (this.#delayed?.durable === durable) return this.#delayed.later;
     const later = Promise.all([durable, pause(this.#tree.options.clock, delayMs)]).then(() => {});

@@ -17,7 +17,7 @@ export const DEFAULTS = {
   waitingBytes: 128 * MIB,
   /** Size of a data block. It is small, because a read has to verify a whole block. */
   blockBytes: 4 * KIB,
-  /** Size of the tables that compaction writes. A compaction has to rewrite at least one whole table. */
+  /** Size of the tables that compaction writes. */
   tableBytes: 8 * MIB,
   /**
    * Size limit of level 1. The limit of each deeper level is ten times as high. The default is the size of level 0 when

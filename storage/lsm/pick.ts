@@ -96,7 +96,7 @@ function hasDead(version: Version, { contents, age }: TableMeta): boolean {
   return contents.some(({ partition, removed }) => removed > 0 || age <= version.lineOf(partition));
 }
 
-/** Choose a level-0 compaction. It takes only tables that are older than every damaged level-0 table; null if none. */
+/** Choose a compaction among the level-0 tables that are older than all damaged ones. Null if there are none. */
 function jobOfLevel0(version: Version): Job | null {
   const level = version.levels[0]!;
   const tables = level.slice(level.findLastIndex(({ number }) => version.damaged.has(number)) + 1);

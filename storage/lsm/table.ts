@@ -40,8 +40,8 @@ export function tablePath(directory: string, number: number): string {
 }
 
 /**
- * Read a table's footer, retrying until it has the expected `seed`. The result may still have another seed, so the
- * caller must check it. Returns null if both copies of the footer are damaged.
+ * Read a table's footer. Retry a few times if it lacks the expected `seed`. All tries may fail, so the caller must
+ * check the seed too. Returns null if both copies of the footer are damaged.
  */
 export function readFooter(
   read: (into: Uint8Array, offset: number) => number,

@@ -31,7 +31,7 @@ export interface Reading {
   readonly open: (table: TableMeta) => Table;
   /** How many bytes the cursor reads from each table at first. Later reads are longer. */
   readonly aheadBytes: number;
-  /** Called for each range of keys that the cursor skips. If this is absent, the cursor throws the error instead. */
+  /** Called for each damaged range of keys, which the cursor then skips. If this is absent, damage throws an error. */
   readonly onHole?: ((hole: Hole) => void) | undefined;
 }
 

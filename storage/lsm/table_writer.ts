@@ -42,7 +42,7 @@ export class TableWriter {
   #first: Uint8Array | null = null;
   /** The bound of the current block: a prefix of a key, by which the index finds this block (see `index.ts`). */
   #bound: Uint8Array = new Uint8Array(0);
-  /** Describes the entries of each partition that were added so far; see `Contents`. */
+  /** For each partition: the number and size of the entries added so far; see `Contents`. */
   readonly #contents: { partition: number; entries: number; removed: number; sizeBytes: number }[] = [];
 
   /** @param file an empty file, open for writing; the caller has to sync and close it */

@@ -61,7 +61,7 @@ export interface Edit {
   readonly storeId: StoreId;
   readonly added: readonly { readonly level: number; readonly table: TableMeta }[];
   readonly removed: readonly number[];
-  /** The dropped partitions. `line` is the number of the last memtable whose data the drop removes. */
+  /** The dropped partitions. A partition's entries are ignored in all tables whose `age` is at most `line`. */
   readonly drops: readonly (readonly [partition: number, line: number])[];
   /** Numbers of tables in which damage was found. They are replaced by new tables, at the latest at the next start. */
   readonly damaged: readonly number[];
@@ -80,7 +80,7 @@ export type Changes = Partial<Omit<Edit, "number" | "isWhole">>;
 /** Number of levels, including level 0. The last level has no size limit. */
 export const LEVELS = 7;
 
-/** The drop cutoff for a partition that was never dropped. Every table's `age` is higher, so no entry is hidden. */
+/** What {@link Version.lineOf} returns for a partition that is not dropped. It is lower than every table's `age`. */
 const NO_LINE = -1;
 
 /** The tables of a store at one moment. A version never changes: each edit of the manifest creates a new one. */
@@ -125,7 +125,7 @@ export class Version {
     return this.#numbers.has(number);
   }
 
-  /** Returns a partition's drop cutoff: its entries are ignored in tables with this `age` or lower. -1 if none. */
+  /** Returns the highest table `age` at which a dropped partition's entries are hidden; -1 if none are hidden. */
   lineOf(partition: number): number {
     return this.drops.size === 0 ? NO_LINE : this.drops.get(partition) ?? NO_LINE;
   }

@@ -92,7 +92,7 @@ export class View {
     return { entries, done: true };
   }
 
-  /** Whether `get` finds a key that lies in a damaged range. It can if the damaged table's Bloom filter excludes it. */
+  /** Whether `get` finds a key in a damaged range. `get` skips a damaged table if its Bloom filter lacks the key. */
   #isShown(partition: number, { key, keyBytes }: Cursor): boolean {
     try {
       return this.get(partition, key.slice(PARTITION_BYTES, keyBytes)) !== null;
@@ -149,7 +149,7 @@ export class View {
     return keys;
   }
 
-  /** Number and size of all keys and records. A key may count several times, as in `count`. */
+  /** The number of keys and the size of their records. A key counts once for each memtable and table that has it. */
   totals(): { readonly keys: number; readonly liveBytes: number } {
     let keys = 0;
     let liveBytes = 0;
@@ -219,8 +219,8 @@ export class View {
 }
 
 /**
- * Whether a key lies in the unreadable range of a damaged table. If so, its newest record may be the unreadable one.
- * The tables' `age` cannot rule this out, because a merged table mixes old and new records.
+ * Whether a key lies in the unreadable range of a damaged table. If so, the key's newest record may be unreadable.
+ * This holds even if a table with a newer `age` has the key, because a merged table mixes old and new records.
  */
 function isHidden({ key, keyBytes }: Cursor, { from, to }: Hole): boolean {
   return compareKeys(from, from.length, key, keyBytes) <= 0 &&

@@ -110,7 +110,7 @@ function manifestOf({ disk }: Tools, backup: string): BackupManifest {
   }
 }
 
-/** The files in the order in which to copy them: the stores first, then the newest segment of the journal. */
+/** Returns the files in the order in which to copy them: the stores, then the journal's segments, newest first. */
 function inOrder(files: readonly FileBelow[]): FileBelow[] {
   const isJournal = ({ path }: FileBelow) => path.startsWith("node/");
   const journal = files.filter(isJournal).sort((a, b) => a.path < b.path ? 1 : -1);

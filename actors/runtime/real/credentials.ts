@@ -20,7 +20,7 @@ export interface Keys {
    * process uses the first secret to connect to others, and accepts connections with any secret in the list.
    */
   readonly secrets: readonly string[];
-  /** The user to log in as. Absent if this process knows a secret. */
+  /** The user to log in as. Absent if this process connects with the cluster's secret. */
   readonly user?: Login | undefined;
 }
 
@@ -51,7 +51,7 @@ export interface Credentials {
   readonly passes: readonly Uint8Array[];
 }
 
-/** The name in the certificate of every node. It contains no address, so the address of a node may change. */
+/** All nodes have this name in their certificates. It is not an address, so a node's address may change. */
 const EVERY_NODE = "denamo";
 
 export const PASS_BYTES = 32;

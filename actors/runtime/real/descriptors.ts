@@ -16,9 +16,9 @@ import { errorName } from "./system_calls.ts";
 /** How many file descriptors are reserved. This is enough for a compaction, which may read fifty tables at once. */
 const HELD = 160;
 
-/** For each kind of system call: the fraction of the reserved file descriptors that the call may not use. */
+/** For each kind of system call: the fraction of the reserved file descriptors that it must leave for other kinds. */
 const LEFT = {
-  /** Sockets must leave 80 % of the reserved descriptors. The rest suffices to reach members and to refuse clients. */
+  /** Sockets may use only 20 % of the reserved descriptors. That is enough to reach members and to refuse clients. */
   socket: 0.8,
   /** Opening a file for reading must leave 20 % of the reserved file descriptors, so that writes can still proceed. */
   read: 0.2,
@@ -90,15 +90,15 @@ export class SpareDescriptors {
     return false;
   }
 
-  /** How many file descriptors the reserve lacks. One descriptor is always left free on purpose, and is not counted. */
+  /** How many file descriptors are missing from the reserve, apart from the one that `keepOneFree` keeps free. */
   get missing(): number {
     this.refill();
     return Math.max(0, this.#wanted - this.#held.length - 1);
   }
 
   /**
-   * Close a reserved descriptor after a call has failed with `error`, so that the call can be made again. Returns
-   * false if the call failed for another reason, or if calls of this kind have used up their share of the reserve.
+   * If `error` says that no descriptor is left, close a reserved one, so that the failed call can be made again.
+   * Returns false for any other error, or if calls of this `kind` have used up their share of the reserve.
    */
   #giveUp(kind: keyof typeof LEFT, error: unknown): boolean {
     if (!isOut(error) || this.#held.length <= this.#wanted * LEFT[kind]) return false;

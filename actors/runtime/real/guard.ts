@@ -1,4 +1,4 @@
-/** Keeps a server of `node:net` or `node:http` reachable. */
+/** Makes a `node:net` or `node:http` server listen again if it has stopped accepting connections. */
 
 import type { ListenOptions, Server, Socket } from "node:net";
 import type { Network } from "../environment.ts";

@@ -13,7 +13,7 @@ import { spareDescriptors } from "./descriptors.ts";
 import { ReadRounds } from "./read_rounds.ts";
 import { asNetworkError } from "./system_calls.ts";
 
-/** Schedules the reads of busy client connections fairly. All nodes in a process share it, like the event loop. */
+/** Schedules the reads of busy client connections fairly. One scheduler serves all nodes in the process. */
 const rounds = new ReadRounds(new RealClock());
 
 function endpointOf(address: Deno.NetAddr): Endpoint {

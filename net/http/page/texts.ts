@@ -1,6 +1,6 @@
 /**
- * The files of the dashboard as text, so that the program serves them without a disk. The registry JSR refuses such
- * imports (https://github.com/jsr-io/jsr/issues/1478), so `tests/publish.ts` publishes a module with the texts instead.
+ * Imports the files of the dashboard as text, so that the program serves them without a disk. The registry JSR refuses
+ * text imports (https://github.com/jsr-io/jsr/issues/1478), so `tests/publish.ts` inlines the texts when it publishes.
  */
 
 export { default as preact } from "htm/preact/standalone" with { type: "text" };

@@ -126,8 +126,8 @@ const REQUESTS = {
 } as const;
 
 /**
- * The types of the requests are part of the public API, and JSR demands that those are written out. So they cannot be
- * derived from the shapes. This line compiles only if each shape has exactly the fields of its type.
+ * The request types are part of the public API, and the JSR registry demands explicit public types. So they cannot be
+ * inferred from the shapes in `REQUESTS`. This declaration compiles only if each shape has exactly its type's fields.
  */
 export const ADMIN_REQUESTS: {
   readonly [K in Kind<OperatorProtocol>]:

@@ -43,7 +43,7 @@ export const REFUSAL_CODES = [
 const refused = variants(...REFUSAL_CODES.map((code) =>
   struct({
     code: constant(code),
-    /** Set if the refused node's disk is an old copy: a past process start that the disk has no record of. */
+    /** An earlier start of the refused node that its data directory does not know. The directory is an older copy. */
     forgotten: (code === "forgotten-life" ? processStart : constant(undefined)) as Layout<
       ProcessStart | undefined
     >,

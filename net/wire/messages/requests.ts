@@ -1,6 +1,6 @@
 /**
- * The numbers of the requests for a key, and of their outcomes. Clients send requests to nodes. A coordinator may also
- * forward a write to the coordinator of another node. `PROTOCOL.md`, "Requests", explains the layouts.
+ * The message types for reading and writing a key, and for the answers. Clients send requests to nodes. A coordinator
+ * may also forward a write to the coordinator of another node. `PROTOCOL.md`, "Requests", explains the layouts.
  */
 
 import { failure, getBody, getSuccess, putBody, putSuccess } from "../../../actors/coordinator/protocol.ts";
