@@ -46,7 +46,7 @@ Deno.test("flags: any text that is not a flag itself is returned unchanged as a 
   }));
 });
 
-Deno.test("flags: no command line makes the parser throw or ignore an unknown flag", () => {
+Deno.test("flags: for any command line, the parser never throws, and never ignores an unknown flag", () => {
   const token = fc.oneof(
     fc.constantFrom("-p", "-k", "--key", "--json", "--", "-x", "--nope", "--no-json", "--key=a", "a", "-"),
     fc.string(),
@@ -69,7 +69,7 @@ Deno.test("flags: a flag named _ is refused as unknown", () => {
   }
 });
 
-Deno.test("flags: words are returned in order, and after -- even those that look like flags", () => {
+Deno.test("flags: positional arguments are returned in order, and everything after `--` is positional", () => {
   const parsed = parseFlags(["one", "-k", "a", "12", "--", "-k", "b"], FLAGS);
   assertEquals(parsed.ok && parsed.words, ["one", "12", "-k", "b"]);
 });

@@ -40,7 +40,7 @@ Deno.test("the examples in the README of RLDB, denamo's predecessor, print the a
   assertEquals(world.addresses.slice(0, 3), ["127.0.0.1:3001", "127.0.0.1:3001", "127.0.0.1:3001"]);
 });
 
-Deno.test("put: --help as a value is refused with advice, and does not print the help text", async () => {
+Deno.test("put: `-v --help` prints no help text, but an error that suggests `-v=--help`", async () => {
   for (const value of ["--help", "-h"]) {
     const world = await denamo(`put -k foo -v ${value}`);
     assertEquals([world.code, world.stdout, world.asked], [2, "", []]);
@@ -437,7 +437,7 @@ Deno.test("server: it prints every problem of the configuration with its source,
   );
 });
 
-Deno.test("server: it listens for other machines only with a secret, from a variable or a file", async () => {
+Deno.test("server: it listens on a non-loopback address only if it is given the cluster's secret, in an environment variable or a file", async () => {
   for (const host of ["0.0.0.0", "::", "127.evil.example"]) {
     const open = await denamo(`server --host ${host}`);
     assertEquals([open.code, open.started], [2, undefined]);

@@ -52,7 +52,7 @@ Deno.test("terminal: if output cannot be written, it prints one line to standard
   }
 });
 
-Deno.test("terminal: the error begins with the name of the program", () => {
+Deno.test("terminal: if standard output cannot be written, the error message begins with the name of the program", () => {
   const stderr = new Pipe(100, Infinity, FULL);
   assertEquals(exitOf(() => new Stage(new Pipe(1, 2, FULL), stderr, "sim").out("text")), 1);
   assertMatch(stderr.text, /^sim: cannot write to standard output: /);

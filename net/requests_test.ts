@@ -21,7 +21,7 @@ function created() {
   return { requests: new Requests(context, new ContextSeal(() => []), new RequestFigures()), clock, sent };
 }
 
-Deno.test("writes that replace all values of a key run one after the other, and fail if they wait until their deadline", async () => {
+Deno.test("writes that replace all values of a key run one after the other; a write that is still waiting at its deadline fails", async () => {
   const { requests, clock, sent } = created();
   const put = (value: string) =>
     requests.put(null, encodeUtf8("k"), encodeUtf8(value), { replace: true, timeoutMs: 100 });

@@ -578,7 +578,7 @@ Deno.test("coordinator: members that have left are neither counted as reachable 
   await system.stop();
 });
 
-Deno.test("coordinator: a read does not wait for members that have left, even if they just answered", async () => {
+Deno.test("coordinator: a read does not wait for members that have left the ring, even if they recently answered another read", async () => {
   const { ref, get, read, outcomes, clock, system } = await begin();
   await get();
   for (const replica of [B, C]) await read(replica, NOTHING, 0);
@@ -779,7 +779,7 @@ Deno.test("coordinator: at its limit of open requests, it first drops reads that
   await system.stop();
 });
 
-Deno.test("coordinator: if a write succeeds because a substitute node stored a hint, the write's latency is reported at once", async () => {
+Deno.test("coordinator: if a write succeeds because a stand-in stored a hint, the write's latency is reported at once", async () => {
   const tookMs: number[] = [];
   const budget = { observe: (ms: number) => void tookMs.push(ms), trySpend: () => true };
   const ring = { ...RING, members: [...members, { ...members[0]!, id: "d4".repeat(16) }] };

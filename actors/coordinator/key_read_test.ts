@@ -129,7 +129,7 @@ Deno.test("key read: if replicas refuse a read, nodes with hints are asked, unle
   assertEquals(begin({ readHints: () => false }).after(REFUSED, "b", "c"), "impossible");
 });
 
-Deno.test("key read: a replica that is silent for 250 ms is asked again, and hints may take the place of its answer", () => {
+Deno.test("key read: after 250 ms, silent replicas are asked again and stand-ins are asked for hints; a hint counts as an answer", () => {
   const { read, said, after } = begin({ areAllThere: false });
   after(NOTHING, "a");
   said();
@@ -142,7 +142,7 @@ Deno.test("key read: a replica that is silent for 250 ms is asked again, and hin
   assertEquals(after(HELD, "d"), "enough");
 });
 
-Deno.test("key read: if one replica returns a large value, the retry to the other replicas is delayed", () => {
+Deno.test("key read: if one replica returns a large value, the other replicas get more time before they are asked again", () => {
   const { read, said, after } = begin({ areAllThere: false });
   after({ ok: true, object: objectOf(1, 1, "x".repeat(2 ** 20)) }, "a");
   said();

@@ -226,7 +226,7 @@ Deno.test("put: if another coordinator has already created the version, it is fe
   assertEquals([seen, created], [[{ actor: ACTOR, counter: 1 }], []]);
 });
 
-Deno.test("put: a retry creates no second version if the only replica with the first attempt is unreachable", () => {
+Deno.test("put: a retry fails and creates no second version if the only replica that stored the first attempt is unreachable", () => {
   const { put, said, created, world } = begin(ALL, { again: true, requestId: REQUEST });
   put.onReplicaRead(SELF, { ok: true, object: null });
   put.onReplicaRead(OTHERS[0]!, { ok: true, object: object("written before") });
@@ -248,7 +248,7 @@ Deno.test("put: a retry creates no second version if the only replica with the f
   assertEquals(created, []);
 });
 
-Deno.test("put: a retry continues if one replica stores the first attempt, even if all other replicas are disconnected", () => {
+Deno.test("put: a retry waits for the local replica if all others are disconnected, and continues if that replica has the first attempt", () => {
   const { put, said, world } = begin(ALL, { again: true, requestId: REQUEST });
   put.onPeerLost(OTHERS[0]!);
   put.onPeerLost(OTHERS[1]!);
@@ -401,7 +401,7 @@ Deno.test("put: if the local store creates a version after the write was forward
   assertEquals(said, ["createVersion"]);
 });
 
-Deno.test("put: another coordinator is tried after 400 ms without an answer, or after 150 ms without any message", () => {
+Deno.test("put: a second coordinator is tried if the first has not answered for 400 ms, or has sent nothing at all for 150 ms", () => {
   const tries = (silentMs: (askedAt: number, now: number) => number, value: Uint8Array | null = null) => {
     const { put, forwarded, world } = begin(OTHERS, { value }, [], {
       silentMs: (_, askedAt) => silentMs(askedAt, world.now),
@@ -438,7 +438,7 @@ Deno.test("put: the last possible coordinator gets more time to answer, because 
   );
 });
 
-Deno.test("put: the first answer of a coordinator ends the write, unless another coordinator may still succeed", () => {
+Deno.test("put: a forwarded write ends when its coordinator answers, but not on a failure while a second coordinator may still succeed", () => {
   const { put, forwarded, world } = begin(OTHERS);
   world.now = 7;
   put.onForwarded(OTHERS[0]!, { ok: true, context: KEY });
@@ -492,7 +492,7 @@ Deno.test("put: the retry of a write without a causal context is also stored wit
   assertEquals(created.map(({ context }) => context), [null]);
 });
 
-Deno.test("put: a write that replaces all values asks silent replicas for their clocks for one second, then fails", () => {
+Deno.test("put: a write that replaces all values fails if the replicas do not send their version vectors within 1 s", () => {
   const { put, said, world } = begin(ALL, { replace: true });
   put.onSweep(world.now = 300);
   assertEquals(said.length, 6);
@@ -503,7 +503,7 @@ Deno.test("put: a write that replaces all values asks silent replicas for their 
 
 // --- a replica that lacks what the client has seen ----------------------------------------------------------------
 
-Deno.test("put: a replica that catches up before a write also reads hints if another replica is down", () => {
+Deno.test("put: if the local replica lacks writes of the context, the other replicas are read first, and also hints if a replica is down", () => {
   const isDown = (node: NodeId) => node === OTHERS[1];
   const readBy = (known: Known) => {
     const { put, said } = begin(ALL, { sloppy: true }, [], { hintHolders: [NEW], ...known });
@@ -539,7 +539,7 @@ Deno.test("put: with W = 2, a replica that lacks writes which the client has see
   assertEquals(after(2, tell, [SELF]), { isMade: true, isSentOn: false });
 });
 
-Deno.test("put: if this node's store fails after missing writes were fetched, the write is forwarded", () => {
+Deno.test("put: if the local store has to catch up on missed writes and then fails to create the version, the write goes to another coordinator", () => {
   const { put, said, forwarded } = begin(ALL, {}, [], {
     read: () => false,
     create: ({ caughtUp }) => !caughtUp,
@@ -602,7 +602,7 @@ Deno.test("put: the write does not wait for replicas whose connection is lost", 
   assertEquals(world.outcome?.ok === false && !world.outcome.definite, true);
 });
 
-Deno.test("put: silent replicas and stand-ins are sent the write again, then a new stand-in is asked", () => {
+Deno.test("put: if replicas and stand-ins do not answer, the write is sent to them again, and also to a new stand-in", () => {
   const { put, said, world } = begin(ALL, { w: 3 }, [], {
     ...onlyOthersAreDown,
     standIns: [NEW, NEWER, "f2"],
@@ -620,7 +620,7 @@ Deno.test("put: silent replicas and stand-ins are sent the write again, then a n
   assertEquals(world.outcome?.ok === false && world.outcome.code, "quorum-unmet");
 });
 
-Deno.test("put: a hint counts towards W only after the replica that could still complete the quorum has been silent for 250 ms", () => {
+Deno.test("put: if a replica could still complete the quorum, the write waits 250 ms for it before a hint counts towards W", () => {
   const isDown = (node: NodeId) => node === OTHERS[1];
   const known = { isDown, standIns: [NEW] };
   const { put, world } = begin(ALL, { w: 2, sloppy: true }, [], known);

@@ -210,7 +210,7 @@ for (
   Deno.test(`read quorum: planted bug is detected: ${bug}`, () => assert(found(countsLikeTheTwin(make))));
 }
 
-Deno.test("read quorum: planted bugs are detected: repair skips replicas that lost data, or rewrites all", () => {
+Deno.test("read quorum: planted bugs are detected: read repair skips replicas that lost data, or writes to every replica", () => {
   const onlyCounted: Make = (options) => new IgnoresNotWhole(options);
   assert(found(repairsWhatIsStale(onlyCounted)));
   class SendsToAll extends ReadQuorum {

@@ -259,7 +259,7 @@ Deno.test("stand-ins: hints on substitute nodes do not count towards W while a p
   assert(!quorum.enough() && quorum.impossible());
 });
 
-Deno.test("write quorum: if a write to a moving partition fails, the error counts the answers of the old or new owners, whichever lack more", () => {
+Deno.test("write quorum: a moving partition has two quorums (old and new owners); a failed write reports the one that lacks more answers", () => {
   const answered = (replicas: string[], others: QuorumOptions, ...kept: string[]) => {
     const quorum = new WriteQuorum({ needed: 2, replicas, others });
     for (const replica of kept) quorum.add(replica, OK);

@@ -101,7 +101,7 @@ Deno.test("membership: a silent member becomes suspect after five gossip rounds,
   assertEquals(back.changes, [{ node: id(1), liveness: "alive" }]);
 });
 
-Deno.test("membership: after a member returns from an outage, it is suspected as quickly as before if silent", () => {
+Deno.test("membership: if a member returns from an outage and goes silent again, it is suspected as quickly as before the outage", () => {
   for (const [absence, life] of [[40, 1], [15, 2]] as const) {
     const one = membership(0, 2);
     run(one, range(1, 50), 1);

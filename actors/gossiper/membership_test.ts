@@ -82,7 +82,7 @@ class Cluster {
   }
 }
 
-Deno.test("membership: with 1 % loss no running node is suspected, and a stopped node is found soon", () => {
+Deno.test("membership: if 1 % of the messages are lost, no running node is suspected, and a stopped node is soon declared down", () => {
   const cases = [[2, 3000, 6, 30], [3, 3000, 6, 35], [5, 2000, 7, 40], [20, 400, 10, 55], [
     50,
     60,

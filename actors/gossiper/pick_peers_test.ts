@@ -37,7 +37,7 @@ Deno.test("peers: a member that has answered is preferred to members that have l
   assertEquals(rounds(all, 1, 1), [["3"]]);
 });
 
-Deno.test("peers: besides the member that was silent longest, random members are chosen, each only once", () => {
+Deno.test("peers: a gossip round picks random members in addition to the one that was silent longest, and picks no member twice", () => {
   const all = peers(...Array<number>(20).fill(1_000));
   all[7] = peers(0)[0]!;
   const picked = rounds(all, 3, 4);

@@ -240,7 +240,7 @@ Deno.test("hint store: a hint that arrives twice is stored once, and acknowledge
   await stop();
 });
 
-Deno.test("hint store: it blocks the garbage collection of tombstones while it keeps older hints", async () => {
+Deno.test("hint store: it blocks a round of tombstone collection while it holds hints from before that round", async () => {
   const { ref, keep, page, discard, describe, stop } = await begin();
   keep(objectOf(1, 1));
   assertEquals(await ref.ask("targets", {}, ASK), [AWAY]);
@@ -329,7 +329,7 @@ Deno.test("hint store: a new write is not merged with a stored hint that predate
   await stop();
 });
 
-Deno.test("hint store: it keeps its version vector id as long as it deletes only hints whose versions other nodes created", async () => {
+Deno.test("hint store: its version vector id does not change when it deletes hints whose versions were created by other nodes", async () => {
   const { keep, createVersion, page, discard, describe, stop } = await begin();
   const { actorId } = await describe();
   keep(objectOf(1, 1));
@@ -342,7 +342,7 @@ Deno.test("hint store: it keeps its version vector id as long as it deletes only
   await stop();
 });
 
-Deno.test("hint store: it keeps its version vector id when a read finds an outdated hint that another node created", async () => {
+Deno.test("hint store: its actor id does not change when a read finds an outdated hint that another node created", async () => {
   let oldest = 0;
   const known = { ...NO_EPOCHS, announced: 1 };
   const { keep, createVersion, read, describe, stop } = await begin({

@@ -14,7 +14,7 @@ function written(change: Change, current: typeof OLD | null) {
   return { ...(write && { write: { ...write, value } }), answer: answer && decodeUtf8(answer), sizeBytes };
 }
 
-Deno.test("a conditional set writes only if the key exists or, with the other condition, only if it does not", () => {
+Deno.test("a set with the condition `present` writes only if the key exists, and with `absent` only if it does not", () => {
   const done = { write: { value: "new" }, answer: "old", sizeBytes: 3 };
   assertEquals(written(set, OLD), done);
   assertEquals(written({ ...set, when: "present" }, OLD), done);
@@ -48,7 +48,7 @@ Deno.test("a delete of a missing key writes nothing", () => {
   assertEquals(written({ kind: "delete" }, null), { answer: null, sizeBytes: 0 });
 });
 
-Deno.test("an overwrite of a part of a value has the same result as in an array, and fills gaps with zeros", () => {
+Deno.test("overwriting a value at an offset gives the same bytes as Array.splice(), and a gap before the offset is filled with zeros", () => {
   fc.assert(
     fc.property(
       fc.uint8Array({ maxLength: 20 }),
@@ -97,7 +97,7 @@ Deno.test("an integer increment is refused if the old value or the sum is not a 
   assertEquals(float.write, { value: encodeUtf8("0.5"), adds: true });
 });
 
-Deno.test("a change of the expiry keeps the value and its time of writing, and can depend on the old expiry", () => {
+Deno.test("setting a new expiry time keeps the value and its write time, and obeys conditions such as `later` and `sooner`", () => {
   const forever = { value: OLD.value, writtenMs: OLD.writtenMs };
   const allowed = (
     only: ExpiryCondition | readonly ExpiryCondition[],

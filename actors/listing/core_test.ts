@@ -36,7 +36,7 @@ function pageOf(owner: string, held: Record<string, number>, count: number): Own
   return { owner, keys, next: keys.length < all.length ? keys.at(-1)!.key : null };
 }
 
-Deno.test("listing: merging the replicas' pages gives all their keys, and names one replica to read for each distinct version of a key", () => {
+Deno.test("listing: the merged page has the keys from all replicas' pages, and names one replica for each distinct version of a key", () => {
   const copies = fc.array(fc.tuple(copy, fc.integer({ min: 1, max: 40 })), { minLength: 1, maxLength: 4 });
   fc.assert(fc.property(copies, (copies) => {
     const { keys, next } = merged(copies.map(([held, count], i) => pageOf(`${i}`, held, count)));

@@ -109,7 +109,7 @@ Deno.test("FAULTS 41: a journal that has lost the node's id or a vital entry doe
   }
 });
 
-Deno.test("node journal: given a process start that the journal has forgotten, outlive() saves its id and raises the restart counter above it", async () => {
+Deno.test("node journal: outlive() saves the id of a process start that the journal lacks, and gives the current start a higher number", async () => {
   const world = simulatedWorld(1);
   const node = await openWith(world, { doubts: [["in-doubt", BYTES]] });
   const { bootId } = node;

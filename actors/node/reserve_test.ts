@@ -41,7 +41,7 @@ function write(disk: Disk, path: string, sizeBytes: number): number {
   return done;
 }
 
-Deno.test("reserve: disk space is reserved in steps, and the next process uses the space that is already reserved", async () => {
+Deno.test("reserve: disk space is reserved in steps, and a restarted node keeps the existing reserve instead of adding another", async () => {
   const { simulation, environment, disk } = machine();
   const reserve = new Reserve(environment, "data", 3 * MIB);
   assertEquals(reserve.keptBytes, 0);
@@ -79,7 +79,7 @@ Deno.test("reserve: if the disk has too little space, nothing is reserved, and a
   assertEquals([reserve.keptBytes, disk.usedBytes], [3 * MIB, 3 * MIB]);
 });
 
-Deno.test("reserve: until all the space is reserved, any write may use the part that is already reserved", async () => {
+Deno.test("reserve: while the reserve of disk space is still incomplete, any write may use its space", async () => {
   const { simulation, environment, disk, room } = machine();
   room(4 * MIB);
   const reserve = new Reserve(environment, "data", 4 * MIB);
@@ -110,7 +110,7 @@ Deno.test("reserve: on a full disk, the node's own writes may use the reserved s
   assertThrows(() => last.write(new Uint8Array(9), 200), DiskError, "no space");
 });
 
-Deno.test("reserve: space that was taken from the reserve is reserved again as soon as the disk has room", async () => {
+Deno.test("reserve: after writes have used reserved disk space, the reserve grows back as soon as the disk has room", async () => {
   const { simulation, environment, disk, room } = machine();
   const reserve = new Reserve(environment, "data", MIB);
   reserve.keep();

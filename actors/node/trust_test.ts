@@ -44,7 +44,7 @@ Deno.test("trust: if a store is damaged or was replaced, its data counts as inco
   assertEquals(judge({}, { outdated: "all" }), ["nothing", [1, 2, 3]]);
 });
 
-Deno.test("a node stops voting on ring changes if another member proves that the node has forgotten one of its own restarts", async () => {
+Deno.test("a node stops voting on ring changes if another member remembers a start of this node that the node's journal lacks", async () => {
   const world = simulatedWorld(1);
   const options = world.place();
   const journal = await world.settle(openNodeJournal(options));

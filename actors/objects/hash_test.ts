@@ -28,7 +28,7 @@ function objectOf(deleted = 2): StoredObject {
   return object!;
 }
 
-Deno.test("object hash: every flipped bit changes the hash, except in values, which have checksums", () => {
+Deno.test("object hash: a flipped bit changes the hash, unless the bit is in a value (values have their own checksums)", () => {
   const [first] = objectOf().siblings;
   const retried = { ...first!, dot: { actor: "bb".repeat(16), counter: 1 } };
   const renamed = merge(objectOf(), {

@@ -24,7 +24,7 @@ function writtenBy(times: number, sizeBytes: number | null): StoredObject {
   return object!;
 }
 
-Deno.test("a key's write history is removed only if it is long, and not small compared to the value (simulator seed 6000579)", () => {
+Deno.test("a key's write history is worth a cleanup only if it has many entries and is not tiny compared to the value (simulator seed 6000579)", () => {
   const isLong = (times: number, sizeBytes: number | null) => hasLongHistory(writtenBy(times, sizeBytes));
   // Each write but the last leaves a clock entry of 24 bytes and a replaced request of 15.
   assertEquals([isLong(8, 10), isLong(9, 10)], [false, true]);
@@ -64,7 +64,7 @@ Deno.test("history: withoutHistory() keeps the siblings, and removes everything 
 
 const id = (n: number) => `${n}`.padStart(32, "0");
 
-Deno.test("history: an object that has changed loses only the history that it had before", () => {
+Deno.test("history: pruning removes only the history that was recorded earlier, and keeps what later writes have added", () => {
   const old = historyOf(writtenBy(3, 10));
   const object = writtenBy(5, 10);
   const left = withoutOldHistory(object, old);
@@ -86,7 +86,7 @@ Deno.test("history: an old clock entry stays if its actor has written again, or 
   assertEquals(clock, [{ actor: id(1), counter: 2 }, { actor: id(3), counter: 1 }]);
 });
 
-Deno.test("history: a newly replaced write stays in the list, even if it is older than the entries that are removed", () => {
+Deno.test("history: a cleanup removes only the given entries from the list of replaced writes, and keeps all others, even older ones", () => {
   const listOf = (...times: number[]) =>
     withWrites(NONE, times.map((n) => ({ requestId: id(n), wallMs: n })));
   const object = { ...writtenBy(1, 10), replaced: listOf(1, 2, 3, 4) };

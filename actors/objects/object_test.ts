@@ -82,7 +82,7 @@ Deno.test("FAULTS 31: if a retry stored a write under two version ids, a delete 
   assert(!includes(blind, both) && includes(merge(blind, both), blind));
 });
 
-Deno.test("FAULTS 31: a merge drops the duplicate of a retried write that was deleted, even if the key was written again since", () => {
+Deno.test("FAULTS 31: if a retried write was stored twice and one copy was deleted, a merge drops the other copy, even after a later write", () => {
   // Seed 915992275: the retry b1 was read and deleted, while the first attempt a1 was on a node that was cut off.
   const first = created(null, write(1, at(A, 1)));
   const retried = created(null, write(1, at(B, 1)));
@@ -94,7 +94,7 @@ Deno.test("FAULTS 31: a merge drops the duplicate of a retried write that was de
   assertEquals(dotsOf(merge(deleted, later)), ["a2"]);
 });
 
-Deno.test("object: a write with a timestamp in the far future does not stop the object from remembering the ids of later overwritten writes", () => {
+Deno.test("object: the request ids of replaced writes are still remembered after a write with a timestamp in the far future", () => {
   let object = created(null, write(1, at(A, 1), { wallMs: Number.MAX_SAFE_INTEGER - 1000 }));
   for (let n = 2; n <= 3 * LIMITS.replacedRequests; n++) {
     object = created(object, write(n, at(A, n), { context: object.clock, wallMs: n }));

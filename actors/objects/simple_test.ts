@@ -95,7 +95,7 @@ Deno.test("simple objects: damaged bytes that cannot be decoded never count as a
   );
 });
 
-Deno.test("simple objects: an object does not replace an older one whose list has a write that its own list lacks", () => {
+Deno.test("simple objects: replaces() is false if the older object lists an overwritten write that the newer object does not list", () => {
   const write = (local: StoredObject | null, counter: number) => {
     const requestId = `${counter}`.padStart(32, "0");
     const value = Uint8Array.of(counter);

@@ -15,7 +15,7 @@ type Item = { readonly parent: Uint8Array; readonly type: number; readonly name:
 
 const storedItem = ({ parent, type, name }: Item) => itemKeyOf(parent, type, name);
 
-Deno.test("stored key: every key, and every item of a Redis collection, has a stored key of its own, which can be decoded", () => {
+Deno.test("stored key: different keys and Redis collection items get different stored keys, and decoding returns the original key or item", () => {
   fc.assert(fc.property(key, key, item, item, (a, b, one, other) => {
     assertEquals(readStoredKey(storedKeyOf(a)), { key: a });
     assertEquals(readStoredKey(storedItem(one)), {

@@ -402,7 +402,7 @@ Deno.test("counter: its value is the newest value that was set, plus all increme
   fc.assert(rightNumbers(CORE), { numRuns: 500 });
 });
 
-Deno.test("counter: an increment of an expired counter stays if another node deletes the counter at the same time", () => {
+Deno.test("counter: an increment of an expired counter is not lost if another node removes the expired counter at the same time", () => {
   const world = new World(CORE);
   const steps: Step[] = [
     { kind: "set", at: 0, value: "100", ttlMs: 5 },

@@ -71,7 +71,7 @@ Deno.test("overview: a problem that several members report is shown once, and th
   ]);
 });
 
-Deno.test("overview: a member that is down or silent shows no statistics, and its hints are not counted", () => {
+Deno.test("overview: a member that is down or silent shows no statistics, and the hints that it holds are not counted", () => {
   const overviews = new Overviews();
   const hints = [{ node: "c", count: 7, bytes: 70 }];
   for (const id of ["a", "b"]) overviews.add(id, summary({ hints }), 0);

@@ -38,7 +38,7 @@ Deno.test("problems: the suggested command to add a node uses a port that no mem
   }
 });
 
-Deno.test("problems: if a member has this node's address, the first advice is to use another data directory", () => {
+Deno.test("problems: if a node cannot join because a member has the same address, the first advice is to use another data directory", () => {
   const refusal = { by: "127.0.0.1:3002", code: "address-taken", message: "" };
   const [taken] = findProblems({ ...WELL, asks: { seeds: [], refusal } });
   assertEquals(taken?.help.map(({ command }) => command), [
@@ -47,7 +47,7 @@ Deno.test("problems: if a member has this node's address, the first advice is to
   ]);
 });
 
-Deno.test("problems: if this node's cluster name is wrong, the advice has the right one", () => {
+Deno.test("problems: if this node's cluster name is wrong, the suggested command contains the correct name", () => {
   const refusal = {
     by: "127.0.0.1:3002",
     code: "mismatch",

@@ -169,7 +169,7 @@ Deno.test("anti-entropy: if a partition leaves a node and returns, the node must
   await stop();
 });
 
-Deno.test("anti-entropy: a partition's time of last sync is the oldest of its last comparisons with each other owner", async () => {
+Deno.test("anti-entropy: a partition's time of last sync advances only when the partition has been compared with every other owner", async () => {
   const { world, round, whole, stop } = await begin({
     ...PAIRS,
     owners: [[0, 1, 2], [0, 1], [2, 0], [1, 2]],
@@ -201,7 +201,7 @@ Deno.test("anti-entropy: each request covers a limited number of partitions, and
   await stop();
 });
 
-Deno.test("anti-entropy: a partition under constant writes is synchronised only rarely, but without delay after a failure", async () => {
+Deno.test("anti-entropy: a partition under constant writes is synchronised only rarely, but a failed exchange is repeated without delay", async () => {
   const { world, round, stop } = await begin();
   /** Runs rounds while clients write, and counts the exchanges. */
   const busy = async (rounds: number) => {

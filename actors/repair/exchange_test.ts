@@ -326,7 +326,7 @@ function sizeOf(part: unknown): number {
   return Object.values(part).reduce((sum: number, one) => sum + sizeOf(one), 0);
 }
 
-Deno.test("anti-entropy: it requests more hashes only after the budget has allowed the bytes that were transferred so far", async () => {
+Deno.test("anti-entropy: before it requests more hashes, it charges the transferred bytes to the budget and waits for the budget", async () => {
   const held = Array.from({ length: 200 }, (_, key) => ({ key, at: ["mine", "theirs"][key % 2]!, n: 0 }));
   const common = Array.from({ length: 200 }, (_, key) => ({ key: 1_000 + key, at: "both", n: 0 }));
   const [mine, theirs] = await sidesOf([...held, ...common]);

@@ -261,7 +261,7 @@ export class HashTree {
     return isSameCut(this.#leaves[index]!.upTo, cut) ? index + 1 : Infinity;
   }
 
-  /** Whether a leaf ends after this key. */
+  /** Whether this key is the last key of a leaf. */
   hasEnd(key: Uint8Array): boolean {
     return this.#beginningAt(key) !== Infinity;
   }

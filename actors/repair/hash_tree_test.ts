@@ -378,7 +378,7 @@ Deno.test("hash tree: if a leaf that needs a rescan is merged with its neighbour
   }
 });
 
-Deno.test("hash tree: an empty page of keys, or a page that begins after a removed key, does not change the tree", () => {
+Deno.test("hash tree: a scan does not advance if a page of keys is empty, or if the key at which the page starts was removed meanwhile", () => {
   const tree = tenLeavesTree();
   tree.doubt(endOf(SECOND));
   const after = endOf(FIRST);

@@ -43,7 +43,7 @@ Deno.test("hash tree: an anti-entropy exchange repairs a tree that is incomplete
   assertNotEquals(mine.trees.root(0), null);
 });
 
-Deno.test("hash tree: a large leaf whose keys are listed in several pages is not read again afterwards", async () => {
+Deno.test("hash tree: listing only the first page of a large leaf's keys does not change the root hash or cause a new scan", async () => {
   const side = await TestSide.open();
   for (let n = 0; n < KEYS; n++) {
     side.write(0, encodeUtf8(`key ${n}`), objectOf(1, n + 1, "x".repeat(200_000)));
@@ -56,7 +56,7 @@ Deno.test("hash tree: a large leaf whose keys are listed in several pages is not
   assertEquals([side.trees.root(0), await side.trees.survey()], [before, "done"]);
 });
 
-Deno.test("hash tree: a wrong hash of a leaf with more than 512 KiB is corrected when its keys are listed", async () => {
+Deno.test("hash tree: listing the keys of a leaf corrects the leaf's wrong hash, even if the listing takes several pages", async () => {
   const side = await TestSide.open();
   const keys = Array.from({ length: KEYS }, (_, n) => encodeUtf8(`key ${n}`));
   for (const [n, key] of keys.entries()) side.write(0, key, objectOf(1, n + 1, "x".repeat(200_000)));

@@ -139,7 +139,7 @@ Deno.test("partition mover: a partition changes its owner as soon as the new own
   await stop();
 });
 
-Deno.test("partition mover: the first member that is alive carries out the membership change", async () => {
+Deno.test("partition mover: the first live member in the ring's list of members proposes the next step of a membership change", async () => {
   const first = await begin({ ring: COPYING, ready: [0], alive: [A, B] }, B);
   assertEquals(await first.pass(), 4);
   first.world.alive = [B, C];
@@ -157,7 +157,7 @@ Deno.test("partition mover: a membership change does not wait for a stopped memb
   await stop();
 });
 
-Deno.test("partition mover: a leaving member is removed once it has no partitions and no hints, and accepts no new hints", async () => {
+Deno.test("partition mover: a leaving member is removed only when it has no partitions, has no hints, and has stopped accepting hints", async () => {
   const ring = changing({ leaving: C });
   const { world, pass, stop } = await begin({ ring, partitions: [0], hints: { count: 1, epoch: 3 } });
   assertEquals(await pass(), 4);

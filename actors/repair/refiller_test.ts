@@ -147,7 +147,7 @@ Deno.test("refiller: it waits for an owner that does not know the latest ring ch
   await stop();
 });
 
-Deno.test("refiller: if all owners have equal data, it asks each owner about all partitions at once", async () => {
+Deno.test("refiller: it asks each owner for the root hashes of all lost partitions in one request, and fetches nothing if they match", async () => {
   const { refilled, asked, lines, pass, stop } = await begin({ lost: [0, 1, 2] });
   await pass(5_000);
   assertEquals(refilled, [0, 1, 2]);

@@ -43,7 +43,7 @@ function write(text: string | null, id: string, dot: { actor: string; counter: n
   return { context: [], value, crc32c: sum, requestId: id.repeat(16), wallMs: 1, dot };
 }
 
-Deno.test("tombstone collection: a node starts a numbered collection run only after saving its number, and never starts it twice", async () => {
+Deno.test("tombstone collection: a node saves the number of a round before it starts the round, and never starts the same round twice", async () => {
   const saved: Said[] = [];
   const one = collectionOf("sure", NO_EPOCHS, saved);
   const announcing = one.announce(4);
@@ -62,7 +62,7 @@ Deno.test("tombstone collection: a round of collection that cannot be saved on t
   assertEquals([await one.announce(1), one.announced], [false, 0]);
 });
 
-Deno.test("tombstone collection: a node that may have lost its record of past collections refuses objects until other members send theirs", () => {
+Deno.test("tombstone collection: a node that may have forgotten past collections refuses objects until other members have told it about them", () => {
   const said = { announced: 9, closed: 7, sealed: 6 };
   const one = collectionOf("doubted", { announced: 3, closed: 3, sealed: 3 });
   assertEquals([one.isSure, one.mayTake], [false, false]);

@@ -111,7 +111,7 @@ Deno.test("expiry: the first owner of a key reports it as expired, and the secon
   assertEquals(await stage.dueAt(900_000, 1), [2]);
 });
 
-Deno.test("expiry: a value that is written during a scan of its partition is also found when it expires", async () => {
+Deno.test("expiry: if a value is written while its partition is being scanned, its expiry is still detected", async () => {
   const stage = new Stage();
   stage.put(2, 900_000);
   stage.put(3, 1_000);

@@ -75,7 +75,7 @@ Deno.test("incomplete partitions: planted bug: all data losses share one id, so 
   assertThrows(() => repairsNothingElse(() => "the same"));
 });
 
-Deno.test("incomplete partitions: if a loss of data cannot be recorded, the caller is told to keep the damaged data", async () => {
+Deno.test("incomplete partitions: lose() returns false if it cannot record that the partition has lost data", async () => {
   assert(await incomplete(counting()).lose(0));
   const onIncomplete = () => Promise.reject(new Error("no disk"));
   assert(!await incomplete(counting(), { onIncomplete }).lose(0));
@@ -138,7 +138,7 @@ Deno.test("incomplete partitions: a partition that moves to this node is copied 
   );
 });
 
-Deno.test("incomplete partitions: an owner that must sync a partition for a ring change still counts towards R, unless it has lost data", async () => {
+Deno.test("incomplete partitions: an owner that must fetch a partition for a ring change still counts towards R, unless it has lost data", async () => {
   const state = incomplete(counting());
   const change = { since: 2, joining: null, leaving: null, gone: [], motions: [] };
   const moving = { ...ring, epoch: 2, change };

@@ -14,7 +14,7 @@ function keyOf(n: number): Uint8Array {
   return Uint8Array.of(n >> 8, n & 255);
 }
 
-Deno.test("known keys: a deleted key is remembered once, and only until it has a value again", () => {
+Deno.test("known keys: a deleted key is listed only once, and is forgotten when it gets a value or its tombstone is removed", () => {
   const tombstones = new KnownKeys(isDeleted);
   tombstones.note(3, A, null);
   for (const key of [A, B, A]) tombstones.note(3, key, DELETED);

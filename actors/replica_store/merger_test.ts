@@ -13,7 +13,7 @@ const LOSSY = { others: ["b0".repeat(16), "c0".repeat(16)], lossy: true };
 const ASK = { timeoutMs: 1_000 };
 const OBJECTS = { partition: 0, epoch: 1, entries: [{ key: KEY, object: objectOf("v") }], stamp: 0 };
 
-Deno.test("refill: fetched data that the engine refuses can be sent again", async () => {
+Deno.test("refill: if the engine is too busy to store fetched data, the merge is refused, and a later retry succeeds", async () => {
   const stage = await storeStage(LOSSY);
   const { store } = stage;
   stage.fail(new EngineError("overloaded", "busy"), () => Promise.resolve());

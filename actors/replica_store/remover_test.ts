@@ -175,7 +175,7 @@ Deno.test("tombstone remover: a damaged record is removed only after its loss wa
   }
 });
 
-Deno.test("tombstone remover: a key that was written after the owners agreed loses the history that it had then", async () => {
+Deno.test("tombstone remover: if a key is written after its owners agreed to prune its history, only the history from before that write is removed", async () => {
   const { remover, engine } = await open({ a: encodeObject(overwritten(17)) });
   const key = encodeUtf8("a");
   const { hashes, histories } = await remover.hashes(HERE, [key], true);
@@ -193,7 +193,7 @@ Deno.test("tombstone remover: a key that was written after the owners agreed los
   assertEquals(await remover.remove(asked), { removed: 0 });
 });
 
-Deno.test("tombstone remover: it leaves out histories when the reply becomes large, but no hashes", async () => {
+Deno.test("tombstone remover: a large reply leaves out the histories of some keys, but contains the hash of every key", async () => {
   const { remover } = await open({ a: encodeObject(overwritten(65)) });
   const { hashes, histories } = await remover.hashes(HERE, Array(300).fill(encodeUtf8("a")), true);
   // Each history has 64 clock entries and 64 replaced writes.

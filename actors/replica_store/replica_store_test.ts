@@ -66,7 +66,7 @@ for (
   });
 }
 
-Deno.test("replica store: a repeated write is acknowledged when the first one becomes durable", async () => {
+Deno.test("replica store: if a write arrives twice, neither request is acknowledged before the write is durable", async () => {
   const store = await storeStage();
   const { promise, resolve } = Promise.withResolvers<void>();
   store.fail(null, () => promise);
@@ -281,7 +281,7 @@ Deno.test("replica store: a node that sends a request with an older ring is sent
   await stage.stop();
 });
 
-Deno.test("replica store: a read that needs no values gets large objects without them", async () => {
+Deno.test("replica store: a read with `withoutValues` omits the values of large objects, but returns small objects whole", async () => {
   const stage = await storeStage();
   const sizes = async (object: EncodedObject) => {
     await stage.engine().write([{ partition: 0, key: KEY, record: object }]);

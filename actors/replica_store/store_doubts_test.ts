@@ -87,7 +87,7 @@ Deno.test("replica store: a store that may lack acknowledged writes does not col
   await stage.stop();
 });
 
-Deno.test("replica store: it blocks client writes on request, but only if it is empty", async () => {
+Deno.test("replica store: a request to block client writes with `ifEmpty` takes effect only if the store is empty", async () => {
   const empty = await storeStage({ others: OTHERS });
   const raise = { raised: true, ifEmpty: true };
   assertEquals(await empty.store.ask("fence", raise, ASK), { holdsData: false });
@@ -185,7 +185,7 @@ Deno.test("replica store: if a node joins a cluster that has no data, partitions
   await stage.stop();
 });
 
-Deno.test("replica store: a partition is ready to change its owners only when this node has copied it", async () => {
+Deno.test("replica store: it reports a moving partition as ready only after it has copied the partition's data", async () => {
   const stage = await storeStage({ others: OTHERS });
   const motions = [{ partition: 0, phase: "copying", others: [0, 1] }] as const;
   const change: RingChange = { since: 2, joining: null, leaving: null, gone: [], motions };
@@ -221,7 +221,7 @@ Deno.test("replica store: it refuses writes until other members have confirmed t
   }
 });
 
-Deno.test("replica store: it merges no objects that another owner sends with an older ring", async () => {
+Deno.test("replica store: it refuses to merge objects from an owner that has an older ring", async () => {
   const stage = await storeStage({ others: OTHERS });
   await stage.ring(3);
   const entries = [{ key: KEY, object: objectOf("v") }];
@@ -239,7 +239,7 @@ Deno.test("replica store: it accepts the ring of another cluster even if the epo
   await stage.stop();
 });
 
-Deno.test("replica store: it obeys a request to refetch a partition once, and only if it may be outdated", async () => {
+Deno.test("replica store: it drops and refetches a partition only if its copy may be outdated, and ignores a duplicate request to do so", async () => {
   const { promise, resolve } = Promise.withResolvers<void>();
   const dropped: number[] = [];
   const dropPartition = (partition: number) => (dropped.push(partition), promise);
@@ -253,7 +253,7 @@ Deno.test("replica store: it obeys a request to refetch a partition once, and on
   await stage.stop();
 });
 
-Deno.test("replica store: a copy no longer counts as outdated once its partition belongs to other members", async () => {
+Deno.test("replica store: a partition is no longer marked as outdated once this node has stopped owning it", async () => {
   const stage = await storeStage({ others: OTHERS, suspects: [0, 1, 2] });
   await stage.ring(2, { owners: [[1, 2], [1, 2], [0, 1, 2], [0, 1, 2]] });
   assertEquals(await suspectsOf(stage), [2]);

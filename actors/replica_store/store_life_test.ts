@@ -78,7 +78,7 @@ Deno.test("replica store: after a start it reads all records in small steps, and
   await stage.stop();
 });
 
-Deno.test("replica store: it remembers at most 1,000 tombstones, and finds the others when these have been removed", async () => {
+Deno.test("replica store: it tracks at most 1,000 tombstones at a time, and finds more after those 1,000 have been removed", async () => {
   const stage = await storeStage({ held: heldOf(1_001, tombstone()) });
   const { store } = stage;
   const known = async () => (await store.ask("describe", {}, ASK)).tombstones.known;

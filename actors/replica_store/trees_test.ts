@@ -264,7 +264,7 @@ Deno.test("trees: a hash tree is completed despite any number of damaged records
   assertEquals([told.met, (await trees.keys(ALL)).isDamaged], [1, true]);
 });
 
-Deno.test("trees: if a listing finds more keys than the hash tree has counted, the store reads the others later", async () => {
+Deno.test("trees: if a listing finds keys that the hash tree has not counted, the tree is corrected in the background", async () => {
   const engine = await engineOf({});
   const { trees, told } = treesOver(engine);
   for (const key of keysOf(5)) void engine.write([{ partition: LEFT, key, record: OBJECT }]);
@@ -276,7 +276,7 @@ Deno.test("trees: if a listing finds more keys than the hash tree has counted, t
   assertEquals(trees.root(LEFT), sound.trees.root(LEFT));
 });
 
-Deno.test("trees: a listing contains the objects only if they were asked for", async () => {
+Deno.test("trees: a list of keys includes each key's object only if the request sets `withObjects`", async () => {
   const { trees } = treesOver(await engineOf({ [LEFT]: keysOf(2) }));
   await settle(trees);
   const objectsOf = async (withObjects: boolean) =>

@@ -171,7 +171,7 @@ Deno.test("version creator: an overwrite replaces all values of the key, and als
   }
 });
 
-Deno.test("version creator: increments and changes of an expiry time get the common time of the members", async () => {
+Deno.test("version creator: only increments and changes of an expiry time are given the current cluster time", async () => {
   const times: (number | undefined)[] = [];
   const createVersion: typeof createObject = (local, write) => {
     times.push(write.nowMs);

@@ -13,7 +13,7 @@ function send(nodes: number, ...arcs: Arc[]) {
   return { sent, carried: numbers.map((arc) => flow.carried(arc)) };
 }
 
-Deno.test("minimum-cost flow: a single arc is used up to its capacity, whatever it costs", () => {
+Deno.test("minimum-cost flow: if there is only one arc from source to sink, it carries its full capacity, whatever it costs", () => {
   assertEquals(send(2, [0, 1, 3, 0]), { sent: 3, carried: [3] });
   assertEquals(send(2, [0, 1, 3, 5]), { sent: 3, carried: [3] });
   assertEquals(send(3, [0, 1, 3, 5]), { sent: 0, carried: [0] });

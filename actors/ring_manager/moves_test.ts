@@ -191,7 +191,7 @@ Deno.test("ring change: a change copies no data from a member that is marked as 
   assertEquals(nextRing(given, reports(given, (one) => one !== id(2)))?.members.length, 3);
 });
 
-Deno.test("ring change: a leaving member is removed only after it has reported, with the newest ring, that it is empty", () => {
+Deno.test("ring change: a leaving member is removed only after it knows the newest ring and has reported that it has no data or hints", () => {
   const ring = [2, 3, 4].reduce((before, i) => {
     const planned = plan(before, { kind: "join", member: member(i) });
     assert(planned.ok);
@@ -269,7 +269,7 @@ Deno.test("ring change: a change does not wait for a member that is lost during 
   assert(plan(now, { kind: "force-remove", id: id(2) }).ok);
 });
 
-Deno.test("ring change: if the joining member is lost, the remaining owners copy its partitions", () => {
+Deno.test("ring change: if a joining member is given up halfway, the remaining owners copy the partitions that were still moving to it", () => {
   const two = plan(first, { kind: "join", member: member(2) });
   assert(two.ok);
   const three = plan(finish(two.begun), { kind: "join", member: member(3) });

@@ -86,7 +86,7 @@ Deno.test("ring change: a replacement takes over exactly the partitions of the o
   }
 });
 
-Deno.test("ring change: the first ring of a change names the joining, leaving and lost members", () => {
+Deno.test("ring change: when a change begins, the ring records which members are joining, leaving or lost", () => {
   const ring = grown(4);
   const [old, fresh] = [id(2), id(9)];
   const changes: [Change, joining: string | null, leaving: string | null, gone: string[]][] = [

@@ -140,7 +140,7 @@ Deno.test("ring proposal: a departure needs promises of most of the remaining me
   assertEquals(proposal.onPrepareReply(id(2), { kind: "refused", message: "no vote" }).kind, "accept");
 });
 
-Deno.test("ring proposal: the check that the new ring has a live majority counts a replacement node without asking it", () => {
+Deno.test("ring proposal: a replacement needs no promise from the new node, and a forced removal needs none from the removed member", () => {
   const next = begun(RING, { kind: "replace", id: id(3), member: member(4) });
   assertEquals(promises(proposalOf({ next }), 1, 3).kind, "accept");
   const gone = begun(RING, { kind: "force-remove", id: id(3) });
@@ -178,7 +178,7 @@ Deno.test("ring proposal: if a join fails while client writes are blocked, the o
   });
 });
 
-Deno.test("ring proposal: a join that needs an empty cluster fails without an accept phase if the only member has data or no majority answers", () => {
+Deno.test("ring proposal: a join that needs an empty cluster fails in the prepare phase if the only member has data, or if no majority answers", () => {
   const alone = ringOf(1);
   const proposal = proposalOf({ ring: alone, fence: true });
   const holdsData = { kind: "holds-data", member: id(1) } as const;

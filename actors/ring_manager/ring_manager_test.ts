@@ -142,7 +142,7 @@ Deno.test("ring manager: a member that may have forgotten a promise does not vot
   await stop();
 });
 
-Deno.test("ring manager: it agrees to block writes only after the store has reported whether it has data", async () => {
+Deno.test("ring manager: it refuses a join vote that blocks writes until its store has reported whether it holds data", async () => {
   const { world, more, prepare, accept, pass, stop } = await begin();
   more.isCrashing = true;
   assertEquals((await prepare(1, true)).kind, "refused");

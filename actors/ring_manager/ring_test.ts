@@ -168,7 +168,7 @@ function sealed(...body: number[]): Uint8Array {
   return bytes;
 }
 
-Deno.test("FAULTS 47: a ring in a newer format is refused for this reason", () => {
+Deno.test("FAULTS 47: a ring in a newer format is refused with the error `newer-format`", () => {
   const ring = createRing({ clusterId: id(9), cluster: "c", n: 3, partitions: 4, member: member(1) });
   const [, ...rest] = encodeRing(ring).subarray(0, -4);
   for (const bytes of [sealed(3, ...rest), sealed(3)]) {

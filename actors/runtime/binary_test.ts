@@ -102,7 +102,7 @@ Deno.test("layouts: lists, byte arrays and placeholders for missing values are r
   assertThrows(() => read(checked(u8, (n) => n > 0, "a count of 0"), [0]), LayoutError, "a count of 0");
 });
 
-Deno.test("layouts: a long text for people is cut off between two characters", () => {
+Deno.test("layouts: `sentence` cuts a text off at 1 KiB, but never in the middle of a character", () => {
   assertEquals(read(sentence, written(sentence, "€".repeat(400))), "€".repeat(341));
 });
 

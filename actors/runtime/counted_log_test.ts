@@ -80,7 +80,7 @@ Deno.test("counted log: with isVerbose, every line is written", async () => {
   assertEquals(lines.length, 6);
 });
 
-Deno.test("counted log: it remembers a limited number of messages, and accepts fields that contain themselves", () => {
+Deno.test("counted log: it remembers a limited number of messages, and accepts fields with circular references", () => {
   const { lines, environment } = fake();
   const log = new CountedLog(environment);
   for (let n = 0; n < 2000; n++) log.info(`message ${n}`);

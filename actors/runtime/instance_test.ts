@@ -29,7 +29,7 @@ Deno.test("if a handler throws or its promise rejects, the actor crashes and is 
   await system.stop();
 });
 
-Deno.test("an actor crashes if its reply cannot be sent to another node, even if the reply comes later", async () => {
+Deno.test("an actor crashes if sending its reply to another node throws, whether the handler returns a value or a promise", async () => {
   for (const reentrant of [false, true]) {
     for (const reply of [() => 1, () => Promise.resolve(1)]) {
       const { system, clock } = await stage(oneForOne(puppet("a", [], { reentrant })));
@@ -153,7 +153,7 @@ Deno.test("if a handler of a crashed instance finishes late, the next instance i
   }
 });
 
-Deno.test("a callback can crash its own instance once, but never a later instance", async () => {
+Deno.test("crash() from a callback crashes the actor once; further calls do not crash the restarted actor", async () => {
   const { contexts, system, clock, ref } = await one();
   contexts[0]?.crash(new Error("from a callback"));
   contexts[0]?.crash(new Error("again"));

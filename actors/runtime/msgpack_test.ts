@@ -124,7 +124,7 @@ Deno.test("FAULTS 8: msgpack refuses NaN, extension types and integers of 2^53 o
   refusesValue(new Date(0), "not plain");
 });
 
-Deno.test("msgpack: invalid UTF-8 is refused, although a text with these character codes was read before", () => {
+Deno.test("msgpack: invalid UTF-8 is refused, even if its bytes equal the character codes of a cached string", () => {
   // No pair of these bytes is valid UTF-8. Some pairs share a place in the cache with the text of these two codes.
   for (let first = 0xe0; first <= 0xff; first++) {
     for (let second = 0x80; second <= 0xff; second++) {

@@ -335,7 +335,7 @@ Deno.test("a reentrant actor handles messages while the promise of another handl
   await system.stop();
 });
 
-Deno.test("if an ask of a reentrant actor fails, only the request that needed it fails", async () => {
+Deno.test("if a reentrant actor asks another actor and the ask fails, only the request that made the ask fails", async () => {
   const diary: string[] = [];
   const { system } = await stage(oneForOne(puppet("a", diary, { reentrant: true })));
   const ref = system.ref<PuppetProtocol>("a");

@@ -114,7 +114,7 @@ function crashLeavesWhatItMay(make: () => Subject): void {
   );
 }
 
-Deno.test("simulated file: a crash keeps synced bytes, and leaves only values that were once written", () => {
+Deno.test("simulated file: a crash keeps the synced bytes, and does not invent or move bytes", () => {
   crashLeavesWhatItMay(() => new SimulatedFile());
 });
 

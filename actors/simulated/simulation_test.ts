@@ -56,7 +56,7 @@ Deno.test("simulation: onMessage sees every kind of network message, and does no
   }
 });
 
-Deno.test("simulation: planted bug: a callback for messages starts a timer, and the trace hash changes", async () => {
+Deno.test("simulation: planted bug: an onMessage callback starts a timer; the trace hash shows that this has changed the run", async () => {
   const hashOf = async (onMessage: (simulation: Simulation) => void) => {
     const simulation: Simulation = new Simulation({ seed: 1, onMessage: () => onMessage(simulation) });
     const { network } = simulation.environment("n1");

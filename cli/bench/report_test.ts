@@ -3,7 +3,7 @@ import { paint } from "../paint.ts";
 import { measuredOf, type Report, reportInWords } from "./report.ts";
 import { Histogram } from "./histogram.ts";
 
-Deno.test("bench: the table has a row for each kind of request, and says if the cluster was too slow for the rate", () => {
+Deno.test("bench: the table has a row for each kind of request, and says whether the cluster fell behind the target rate", () => {
   const latencies = new Histogram();
   for (let ms = 1; ms <= 100; ms++) latencies.add(ms);
   const outcomes = new Map([

@@ -68,7 +68,7 @@ Deno.test("watch: a member that hangs is given up after two seconds", async () =
   assertEquals(asked, "m:2");
 });
 
-Deno.test("watch: if many members hang, the others are asked at the same time", async () => {
+Deno.test("watch: if nine of ten members hang, it finds the one that answers within 2 s", async () => {
   const cluster = new Cluster(10);
   const observer = new Observer("m:1", cluster, cluster.clock);
   await observer.look();

@@ -132,7 +132,7 @@ Deno.test("update: if its write certainly did not happen, it reads the key and m
   assertEquals(new Set(sent.map(({ requestId }) => requestId)).size, 3);
 });
 
-Deno.test("update: after a write that may have happened, merge is not called again", async () => {
+Deno.test("update: if the outcome of its write is unknown, it retries the same write, and does not call the merge function again", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   node!.answers.get = () => found({ text: "100" });
   const outcomes = [failed("overloaded", false), failed("quorum-unmet")];
@@ -273,7 +273,7 @@ Deno.test("`put` and `delete` accept a read result as their options and use its 
   await assertRejects(() => simulation.complete(client.set("k", "v", read as object)), DenamoError);
 });
 
-Deno.test("update: an async merge is refused, and its rejected promise does not end the process", async () => {
+Deno.test("update: an async merge function is refused, and the process does not crash if the function's promise rejects", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   const client = await clientOf(simulation, 1);
   for (const merge of [async () => await "v", () => Promise.reject(new Error("in merge"))]) {

@@ -107,7 +107,7 @@ Deno.test("if the only member in its zone cannot serve a call, the client asks a
   assertEquals([west, Object.values(others).reduce((sum, count) => sum + count)], [3, 30]);
 });
 
-Deno.test("a client whose zone has no members uses three nodes, like a client without a zone", async () => {
+Deno.test("if no member is in a client's zone, the client spreads its calls over three nodes, like a client without a zone", async () => {
   const zones = await Zones.start(9);
   const client = await zones.connect(1, { zone: "south" });
   await zones.asked(client);

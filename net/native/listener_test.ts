@@ -420,7 +420,7 @@ Deno.test("FAULTS 67: if 40 clients connect at once to a node with room for 10, 
   for (const { reason } of refusals) assertMatch(String(reason), /no file descriptors left/);
 });
 
-Deno.test("FAULTS 67: a full node disconnects the client that was idle longest to accept another one", async () => {
+Deno.test("FAULTS 67: at its connection limit, a node makes room for a new client by disconnecting the client that was idle longest", async () => {
   const simulation = new Simulation({ seed: 7 });
   const node = await nodeWithRoom(simulation, 3);
   node.answers.get = () => null;
@@ -465,7 +465,7 @@ Deno.test("FAULTS 67: if file descriptors run out, slow handshakes are closed, a
   assertEquals(node!.heard("replica_store.read").length, 1);
 });
 
-Deno.test("FAULTS 67: if no connection can be accepted, an idle client is disconnected", async () => {
+Deno.test("FAULTS 67: if a node has no file descriptor left for a new connection, it disconnects an idle client", async () => {
   const { simulation } = await cluster(1);
   const idle = await shaken(simulation, 1);
   await simulation.runFor(1_000);

@@ -26,7 +26,7 @@ Deno.test("a control message is not mistaken for a request for a key that has th
   }
 });
 
-Deno.test("a peer cannot read or store a key in another partition than its own", () => {
+Deno.test("a request from a peer is refused if its key does not belong to the partition that the request names", () => {
   for (const kind of ["read", "write", "keep", "treeMerge"]) {
     const inPartition = (partition: number) => isValid(kind, { key, entries: [{ key }], partition });
     assertEquals([partition, partition ^ 1, 270].map(inPartition), [true, false, false], kind);
@@ -35,7 +35,7 @@ Deno.test("a peer cannot read or store a key in another partition than its own",
   assertEquals(isValid("keep", { key: empty, partition: partitionOf(empty, PARTITIONS) }), false);
 });
 
-Deno.test("a peer's write must be marked as forwarded and have a valid key, and its delete carries nothing", () => {
+Deno.test("a put from a peer is refused if it is not marked as forwarded, if its key is too long, or if it is a delete with a checksum or `adds`", () => {
   const put = (changes: object) =>
     isValid("put", { forwarded: true, key, value: key, crc32c: 7, ...changes });
   const sized = (extra: number) => [{ key: new Uint8Array(LIMITS.storedKeyBytes + extra) }];

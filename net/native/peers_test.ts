@@ -382,7 +382,7 @@ Deno.test("FAULTS 52: if two running nodes have the same id, the second one is r
   assertEquals(b!.duplicates, [idOf(2)]);
 });
 
-Deno.test("after a power cut, a restarted node is refused until its old connection has been silent for a while", async () => {
+Deno.test("if a node restarts after a power cut, a peer refuses it until their old connection has been silent for a while", async () => {
   const simulation = new Simulation({ seed: 1 });
   const { nodes: [a, b] } = await cluster(2, simulation);
   const read = { ...place, key, ticket: 1, from: "" };
@@ -458,7 +458,7 @@ Deno.test("FAULTS 56: connections of non-members are limited, and members can st
   assertEquals(peers, LIMITS.members + 1);
 });
 
-Deno.test("a node disconnects a non-member as soon as the non-member's ring is no longer the newer one", async () => {
+Deno.test("a node stays connected to a non-member only while the non-member has a newer ring", async () => {
   const simulation = new Simulation({ seed: 1 });
   const facts = { epoch: 1 };
   const epochs = {
@@ -503,7 +503,7 @@ Deno.test("if another node answers at a member's address, the connection is not 
   assertEquals(a.events.filter(([node]) => node === idOf(3)), [[idOf(3), "refused", "wrong-node"]]);
 });
 
-Deno.test("a message that breaks a rule is dropped, and the peer's later messages arrive", async () => {
+Deno.test("a message with an invalid partition number is dropped, and the peer's later messages still arrive", async () => {
   const { simulation, nodes: [a, b] } = await cluster(2);
   const write = { ...place, stamp: 0, key, object: key, from: "" };
   a!.send(2, "replica_store", "write", { ...write, partition: 270, ticket: 1 });

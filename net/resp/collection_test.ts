@@ -19,7 +19,7 @@ Deno.test("hashes, sets and sorted sets behave as in Redis, whichever node is as
   });
 });
 
-Deno.test("concurrent updates of different items at different nodes all stay, and increments add up", async () => {
+Deno.test("if clients at different nodes add items to the same hash, set or sorted set at once, no item is lost, and increments add up", async () => {
   await simulated(2, async (connect) => {
     const clients = await Promise.all([0, 1, 2].map(connect));
     const replies = await Promise.all(clients.map((client, i) =>

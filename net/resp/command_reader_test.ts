@@ -27,7 +27,7 @@ const RUNS = Number(Deno.env.get("RESP_FUZZ_RUNS") ?? 2_000);
 
 const command = fc.array(fc.uint8Array({ maxLength: 200 }), { minLength: 1, maxLength: 5 });
 
-Deno.test("FAULTS 9, 11: commands are the same wherever the stream is split, byte for byte", () => {
+Deno.test("FAULTS 9, 11: the reader returns exactly the commands that were sent, wherever the stream is split", () => {
   fc.assert(
     fc.property(fc.array(command, { maxLength: 20 }), fc.array(fc.nat(5_000)), (commands, ends) => {
       const bytes = concatBytes(...commands.map(encodeCommand));

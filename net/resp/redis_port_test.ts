@@ -63,7 +63,7 @@ Deno.test("strings behave as in Redis, whichever node is asked", async () => {
   });
 });
 
-Deno.test("FAULTS 21: times to live have the limits and the answers of Redis", async () => {
+Deno.test("FAULTS 21: commands that set or read a time to live have the same limits and replies as in Redis", async () => {
   await simulated(2, async (connect, cluster) => {
     const client = await connect(0);
     const invalid = (command: string) => `-ERR invalid expire time in '${command}' command`;
@@ -92,7 +92,7 @@ Deno.test("FAULTS 21: times to live have the limits and the answers of Redis", a
   });
 });
 
-Deno.test("in a pipeline, commands with the same key run in order, and so do the replies", async () => {
+Deno.test("in a pipeline, commands with the same key run in order, and all replies arrive in the order of the commands", async () => {
   await simulated(3, async (connect) => {
     const client = await connect(0);
     const commands = Array.from({ length: 50 }, (_, i) => [`SET k${i % 3} ${i}`, `GET k${i % 3}`, "PING"])

@@ -16,9 +16,9 @@ interface Asked {
 }
 
 /**
- * Turns control messages into frames and back, and validates them. A frame cannot reach an actor or a kind that is not
- * in the registry. The actors `peers` and `listener` of a node share one codec, because `listener` receives the
- * replies to messages that `peers` has sent.
+ * Turns control messages into frames and back, and validates them. It refuses every message that `registry` does not
+ * list for the receiving actor. The actors `peers` and `listener` of a node share one codec, because `listener`
+ * receives the replies to messages that `peers` has sent.
  */
 export class ControlCodec {
   readonly #asked = new Map<string, Asked>();

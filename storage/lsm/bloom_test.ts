@@ -21,7 +21,7 @@ Deno.test("planted bug is caught: the Bloom filter is asked for the wrong hash o
   assertThrows(() => findsItsKeys((hash) => (hash ^ hash << 1) >>> 0));
 });
 
-Deno.test("bloom: about 1 % of the missing keys pass the filter, even if another partition has the same keys", () => {
+Deno.test("bloom: about 1 % of absent keys pass the filter; the same key in another partition counts as absent", () => {
   const count = 20_000;
   const filter = buildFilter(Array.from({ length: count }, (_, n) => hashOf(7, n)));
   const passes = (partition: number, from: number) =>

@@ -922,7 +922,7 @@ Deno.test("FAULTS 67: closing an engine with a large memtable while no file desc
   await world.settle(again.close());
 });
 
-Deno.test("lsm: a store whose manifest lacks its last compaction is refused, so that the new tables are not deleted", async () => {
+Deno.test("lsm: if the manifest lacks the last compaction, the store does not open, and the tables of that compaction are not deleted", async () => {
   const world = simulatedWorld(1);
   const options = { level0Tables: 100, level0MaxTables: 200, manifestBytes: 1 << 20 };
   await made(world, options);
@@ -973,7 +973,7 @@ Deno.test("lsm: tables are compressed from the level `compressFrom` on", async (
   assert(2 * await sizeWith(1) < await sizeWith(2));
 });
 
-Deno.test("lsm: a table that needs many writes to the disk has all its records, and other work runs while it is verified", async () => {
+Deno.test("lsm: a large table that is written in pieces has all its records, and verify() lets other work run while it checks the table", async () => {
   const world = simulatedWorld(1);
   const engine = await open(world, {
     memtableBytes: 1 << 24,
@@ -1006,7 +1006,7 @@ Deno.test("FAULTS 40: verify finds damage in every table, and reports its progre
   await world.settle(engine.close());
 });
 
-Deno.test("lsm: the statistics leave out all dropped partitions at once", async () => {
+Deno.test("lsm: right after partitions are dropped, stats() no longer counts their keys", async () => {
   const world = simulatedWorld(1);
   await made(world);
   const engine = await open(world);

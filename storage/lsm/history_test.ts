@@ -122,7 +122,7 @@ function onlyWhatIsNeeded(world: SimulatedWorld): void {
 
 Deno.test("lsm: during flushes and compactions, the engine behaves like a Map", () => likeItsTwin(20));
 
-Deno.test("planted bug is caught: entries of a dropped partition return when compaction writes them to a table with a new number", () =>
+Deno.test("planted bug is caught: a table's age is taken from its file number, so compaction brings back entries of a dropped partition", () =>
   planted(
     Tree.prototype,
     "commit",

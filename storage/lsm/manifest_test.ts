@@ -35,7 +35,7 @@ const edit: fc.Arbitrary<Edit> = fc.record({
   damaged: fc.array(u32, { maxLength: 4 }),
 });
 
-Deno.test("manifest edits: decoding returns the encoded edit, and rejects bytes that are cut off or too long", () => {
+Deno.test("manifest edits: decoding restores an encoded edit, and returns null if bytes are missing or left over", () => {
   fc.assert(
     fc.property(edit, (edit) => {
       const encoded = encodeEdit(edit);
@@ -141,7 +141,7 @@ Deno.test("FAULTS 41: a flipped bit in the manifest loses nothing", async () => 
   }
 });
 
-Deno.test("FAULTS 41: if a sector of the manifest is damaged, the other copy of the edit is used", async () => {
+Deno.test("FAULTS 41: the manifest stores each edit twice, so one damaged sector loses no edit", async () => {
   const world = simulatedWorld(1);
   const manifest = await open(world);
   await addTables(world, manifest, 6);

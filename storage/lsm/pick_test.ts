@@ -122,7 +122,7 @@ Deno.test("compaction: a newer version of a key never ends up in a deeper level 
   }));
 });
 
-Deno.test("FAULTS 40: while a damaged table blocks compaction, level 0 is merged only when it has doubled in size", () => {
+Deno.test("FAULTS 40: while a damaged table blocks compaction, level 0 keeps few tables, and its data is not rewritten too often", () => {
   const store = new Store();
   store.flush(0, 9, 0);
   store.edit({ damaged: [1] });

@@ -75,7 +75,7 @@ Deno.test("memory: the journal stays below twice the size of its live data, what
   await world.settle(engine.close());
 });
 
-Deno.test("memory: dead records that one process has left are cleaned by the next", async () => {
+Deno.test("memory: after a restart, the engine cleans up dead records from before the restart", async () => {
   const world = simulatedWorld(1);
   const dirty = await open(world, { segmentBytes: 4096 });
   for (let n = 0; n < 500; n++) {

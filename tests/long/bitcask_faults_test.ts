@@ -547,7 +547,7 @@ Deno.test("planted bug is caught: a hint file is accepted for another segment", 
 Deno.test("planted bug is caught: without a hint file, opening a store does not verify the checksums of records", () =>
   caught("", () => rebuiltFromRecords(true)));
 
-Deno.test("planted bug is caught: a read does not verify the sequence number of a record, or verifies nothing", async () => {
+Deno.test("planted bug is caught: a read skips the check of a record's sequence number, or skips all checks of the record", async () => {
   const anySequence: typeof isChange = (bytes, _, partition, key) => {
     const view = new DataView(bytes.buffer);
     return isChange(bytes, view.getUint32(4) * 2 ** 32 + view.getUint32(8), partition, key);

@@ -37,7 +37,7 @@ Deno.test("compile: the executable contains the runtime, the program and the com
   assert(!program.includes("chromiumSwitches"), "a package that only tests use");
 });
 
-Deno.test("compile: if the runtime of DENORT_BIN does not exist, the error says so", async () => {
+Deno.test("compile: if DENORT_BIN names a file that does not exist, the error says so", async () => {
   const { code, said } = await compiled({ denort: "/no/such/denort" });
   assertEquals(code, 1);
   assertMatch(said, /DENORT_BIN is \/no\/such\/denort, and there is no file \/no\/such\/denort/);
@@ -84,7 +84,7 @@ Deno.test("compile:all: builds an executable for each platform with the matching
   }
 });
 
-Deno.test("compiling for all platforms fails if DENORT_BIN names one runtime", async () => {
+Deno.test("compiling for all platforms fails if DENORT_BIN is set, because each platform needs its own runtime", async () => {
   const { code, said, files } = await compiled({ all: true, denort: "/bin/sh" });
   assertEquals([code, files.size], [1, 0]);
   assertMatch(said, /DENORT_BIN names one runtime, but each platform needs its own/);

@@ -330,7 +330,7 @@ Deno.test("HTTP: requests that a client sends without waiting are answered in th
   assert(http.paths.length < 100, `${http.paths.length} requests, ${most.length} bytes`);
 });
 
-Deno.test("HTTP: while clients read large values slowly, other large ones are refused, and small answers still come", async () => {
+Deno.test("HTTP: while slow clients download large values, further requests for large values get 503, and requests for small values succeed", async () => {
   using http = await openPort();
   const large = new Uint8Array(64 * 1024 * 1024);
   http.answerWith(({ target }) => ({ status: 200, body: target === "/large" ? large : "small" }));

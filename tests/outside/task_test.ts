@@ -41,7 +41,7 @@ async function processesOf(directory: string): Promise<number> {
   return new TextDecoder().decode(stdout).split("\n").length - 1;
 }
 
-Deno.test("deno task cluster: a node does not count as ready if another node uses its port", async () => {
+Deno.test("deno task cluster: if a node's port is taken by another node, waiting for the new node fails with an error", async () => {
   using scratch = new Scratch();
   const [port] = freePorts(1) as [number];
   await using other = new Server(["--port", String(port), "--storage-path", `${scratch.path}/other`]);

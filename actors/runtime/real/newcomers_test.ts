@@ -62,7 +62,7 @@ Deno.test("TLS handshakes: an address with many failed handshakes has to wait, o
   assertEquals(scene.news(), ["neighbour"]);
 });
 
-Deno.test("TLS handshakes: when a handshake succeeds, the newest queued connection starts its own at once", () => {
+Deno.test("TLS handshakes: when a handshake succeeds, the newest waiting connection may start its handshake at once", () => {
   const scene = new Scene();
   const begun = Array.from({ length: PLACES }, () => scene.come("first", "10.0.0.1"));
   scene.news();
@@ -78,7 +78,7 @@ Deno.test("TLS handshakes: when a handshake succeeds, the newest queued connecti
   assertEquals(scene.news(), ["early"]);
 });
 
-Deno.test("TLS handshakes: above the limit, the address with the most connections loses one", () => {
+Deno.test("TLS handshakes: if too many connections are pending, one is closed, from the address that has the most", () => {
   const scene = new Scene();
   scene.come("quiet", "10.0.0.2");
   for (let n = 1; n < LIMITS.newcomers; n++) scene.come(`${n}`, "10.0.0.1");

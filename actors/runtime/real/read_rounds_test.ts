@@ -29,7 +29,7 @@ Deno.test("fair reads: connections that were held back read again as soon as the
   assertEquals(await turn(FULL_TURN), SHORT_ROUND, "the next round begins at once");
 });
 
-Deno.test("fair reads: throttling pauses briefly if it has left the event loop idle", async () => {
+Deno.test("fair reads: if holding back reads has left the event loop idle, no reads are held back for a short time", async () => {
   const { rounds, turn } = crowded();
   assertEquals(await turn(FULL_TURN, 5), FULL_TURN);
   assertEquals(rounds.onRead(), null);

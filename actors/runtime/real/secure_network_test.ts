@@ -76,7 +76,7 @@ Deno.test("TLS: a client that trusts the certificate but does not know the secre
   listener.close();
 });
 
-Deno.test("TLS: the end of a large reply is sent without waiting for an acknowledgement", async () => {
+Deno.test("TLS: the last part of a large reply is sent without waiting for the TCP acknowledgement of the first part", async () => {
   const network = await knowing(OURS);
   const listener = await network.listen(LOCAL);
   const [a, b] = await pair(network, listener);

@@ -107,7 +107,7 @@ Deno.test("a write with a damaged context must be refused and change nothing; a 
   });
 });
 
-Deno.test("with sloppy quorums as the default, the checkers report a read that misses a write only if both used strict quorums", () => {
+Deno.test("if quorums are sloppy by default, the checkers report a missed write only if the write and the read both asked for strict quorums", () => {
   const story = (write: { sloppy?: boolean }, read: { sloppy?: boolean }) => (k: Story) => {
     k.put("a", write);
     k.get([], read);

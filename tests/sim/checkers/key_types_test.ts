@@ -63,7 +63,7 @@ Deno.test("the checkers expect a set or delete of a counter to discard earlier i
   verdict([BACK], story("1001", true));
 });
 
-Deno.test("after two concurrent sets of a counter, the checkers accept either value, and 0 only after a delete", () => {
+Deno.test("after two concurrent writes to a counter, the checkers accept either value; they accept 0 only if there was also a delete", () => {
   const story = (number: string, isDeleted = false) => (k: Story) => {
     k.put("1", { ...BLIND, atMs: [0, 10] });
     k.put("10", { ...BLIND, atMs: [20, 40] });

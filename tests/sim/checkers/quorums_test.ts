@@ -23,7 +23,7 @@ Deno.test("the checkers report a call that found no quorum although enough repli
   }
 });
 
-Deno.test("the checkers excuse a failed call if its timeout was short, too few replicas were up, or its error is not about quorums", () => {
+Deno.test("the checkers do not report a failed call if its timeout was short, too few replicas were up, or its error is not about quorums", () => {
   assertEquals(convicted({ troubled: 1 }, { timeoutMs: 1_000 }), 0);
   assertEquals(convicted({ troubled: 1 }, { quorum: 3 }), 0);
   assertEquals(convicted({ troubled: 2 }, {}), 0);

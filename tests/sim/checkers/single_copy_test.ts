@@ -42,7 +42,7 @@ for (const [name, temper] of Object.entries(TEMPERS)) {
   });
 }
 
-Deno.test("if a retry stores a write twice, the checkers accept a stale read that sees only the first version", () => {
+Deno.test("if a retry creates a second version of a write, the checkers accept a stale read that sees only the first version", () => {
   const base = {
     key: 0,
     informed: true,

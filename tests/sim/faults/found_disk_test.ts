@@ -69,7 +69,7 @@ Deno.test("a node with a damaged journal does not fall back to the one-member ri
     }
   }));
 
-Deno.test("if a node's damaged journal has lost the node's id, the node starts only after the journal was restored", () =>
+Deno.test("if damage to the node journal destroys the node's id, the node does not start until the journal is restored from a backup", () =>
   thirdDown(async (stage) => {
     const { cluster, world, until } = stage;
     const disk = world.disk(machine(2));

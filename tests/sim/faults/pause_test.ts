@@ -113,7 +113,7 @@ Deno.test("FAULTS 64: while clients update a value of 1 MiB over slow links, no 
   assertEquals([news, incarnations], [[], [0, 0, 0]]);
 });
 
-Deno.test("FAULTS 64: planted bug: only gossip counts as a sign of life, so large values cause suspicions", async () => {
+Deno.test("FAULTS 64: planted bug: only gossip counts as a sign of life; large values delay the gossip, so a running member is suspected", async () => {
   class Deaf extends Membership {
     override tick(nowMs: number): Round {
       return super.tick(nowMs);
@@ -137,7 +137,7 @@ Deno.test("FAULTS 64: a connection that needs over ten seconds for its data does
   assertEquals([news, failures], [[], []]);
 });
 
-Deno.test("FAULTS 64: a client that needs eight seconds to send a value does not give up its node", () =>
+Deno.test("FAULTS 64: a put succeeds even if the client needs eight seconds to send the value", () =>
   onStage({ nodes: 1 }, async ({ cluster, world }) => {
     const client = await cluster.connect();
     Object.assign(world.network.faults, { delayMinMs: 250, delayMaxMs: 250 });

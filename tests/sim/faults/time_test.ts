@@ -122,7 +122,7 @@ Deno.test("FAULTS 34: a write that waits for a disk does not time out because th
   assertEquals(await writeAcrossAJump((clock) => clock), "ok");
 });
 
-Deno.test("FAULTS 34: planted bug: deadlines use the wall clock, and the waiting write times out early", async () => {
+Deno.test("FAULTS 34: planted bug: deadlines use the wall clock, so a clock jump makes a pending write time out early", async () => {
   assertEquals(await writeAcrossAJump((clock) => ({ ...clock, now: () => clock.wall() })), "timeout");
 });
 
@@ -216,7 +216,7 @@ async function setLate(cores: NodeCores, isRefused: boolean): Promise<string[]> 
   return values;
 }
 
-Deno.test("a `set` that reaches its node after the call has failed does not replace a later write", async () => {
+Deno.test("a `set` that is delayed in the network until its call has failed does not overwrite a later write", async () => {
   assertEquals([await setLate({}, false), await setLate({}, true)], [["new"], ["new"]]);
 });
 

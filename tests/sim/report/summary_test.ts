@@ -119,7 +119,7 @@ Deno.test("a simulator run fails if retried writes often bring back overwritten 
   assertMatch(summarize(often, {}, 1_000), /^FAILED: late retries are not rare$/m);
 });
 
-Deno.test("a simulator run passes if retries bring back overwritten values in only one simulated history (seeds 28990744 to 28991561)", () => {
+Deno.test("a simulator run passes if only one of its histories has retries that bring back overwritten values (seeds 28990744 to 28991561)", () => {
   const totals = totalsOf(ENOUGH - 1, EVERYTHING);
   const counts = { [LATE_RETRIES]: ENOUGH };
   totals.add({

@@ -49,7 +49,7 @@ Deno.test("timeline: it contains every call, fault, message type and byte of a h
   for (const fate of ["arrived", "lost", "stray", "again"] as const) assert(fates.has(fate), fate);
 });
 
-Deno.test("timeline: planted bugs: a missing message type, call or fault is noticed", () => {
+Deno.test("timeline: planted bugs: the timeline lacks a message type, a call or a fault; the test detects each gap", () => {
   for (const [number, { name }] of READINGS) {
     if (RARE.includes(name)) continue;
     const readings = new Map([...READINGS].filter(([other]) => other !== number));
@@ -132,7 +132,7 @@ const VIOLATED = {
   detail: "#3 1.0..2.0 c0: put key0 = c0.1 -> ok; missing from #5 3.0..4.0 c1: get key0 -> []",
 };
 
-Deno.test("timeline: the calls involved in a violation are marked, and the violation is shown when they end", () => {
+Deno.test("timeline: the calls involved in a violation are marked, and the violation is placed at the end of the last of these calls", () => {
   const timeline = timelineOf(eyes, { ...report, violations: [VIOLATED] });
   const violation = ofType(timeline, "violation")[0]!;
   const ends = [3, 5].map((id) => report.operations[id]!.endMs);

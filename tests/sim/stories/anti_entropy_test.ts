@@ -129,7 +129,7 @@ Deno.test("anti-entropy: the reported time since the last successful comparison 
   assert(age !== null && age >= 20_000, `${age}`);
 });
 
-Deno.test("anti-entropy, planted bug: failed comparisons count as successful, so the reported time is too short", async () => {
+Deno.test("anti-entropy, planted bug: failed comparisons count as successful, so the last successful comparison seems too recent", async () => {
   const age = await ageWhileApart({ antiEntropy: { isEqual: () => true } });
   assert(age !== null && age < 20_000, `${age}`);
 });

@@ -82,7 +82,7 @@ async function givingBackMs(cores: NodeCores): Promise<number> {
   return tookMs;
 }
 
-Deno.test("hints are delivered no faster than the budget allows; planted bug: hints do not use the budget, and are faster", async () => {
+Deno.test("hints are delivered no faster than the budget allows; a planted bug that bypasses the budget is caught", async () => {
   const tookMs = await givingBackMs({});
   assert(tookMs > 5_000, `${tookMs}`);
   const unpaidMs = await givingBackMs({ handoff: { costOf: () => 0 } });

@@ -266,18 +266,18 @@ async function afterMissedWrite(replicaStore: NodeCores["replicaStore"] = {}): P
   return values;
 }
 
-Deno.test("a key that is overwritten during a collection keeps the history of that write, so the old value stays away", async () => {
+Deno.test("if a key is overwritten during a tombstone collection and one owner misses the write, the old value does not come back", async () => {
   assertEquals(await afterMissedWrite(), ["new"]);
 });
 
-Deno.test("planted bug is caught: a key that is overwritten during a collection loses all of its history", async () => {
+Deno.test("planted bug is caught: a collection also removes the history of a write made meanwhile, so the overwritten value comes back", async () => {
   assertEquals(await afterMissedWrite({ withoutOldHistory: (object) => withoutHistory(object)! }), [
     "new",
     "old",
   ]);
 });
 
-Deno.test("a late first attempt of a write that becomes a hint during a collection does not bring its value back", () =>
+Deno.test("a deleted key stays deleted if a delayed attempt of an old write is stored as a hint during a tombstone collection", () =>
   onStage({ nodes: 5, cores: { collector: { everyMs: 500 } } }, async (stage) => {
     const { cluster, world, sleep } = stage;
     const { network } = world;

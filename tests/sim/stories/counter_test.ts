@@ -6,7 +6,7 @@ import type { DenamoError } from "../../../net/client/errors.ts";
 import { Cluster } from "../../../net/cluster/cluster.ts";
 import { failureOf, onStage } from "../stage.ts";
 
-Deno.test("60 concurrent increments by three clients all count, and no two clients get the same number", () =>
+Deno.test("60 concurrent increments by three clients all count, and each returns a different number", () =>
   onStage({ nodes: 4 }, async ({ cluster }) => {
     const clients = await Promise.all([0, 1, 2].map((index) => cluster.connect({ to: [index] })));
     const numbers = await Promise.all(

@@ -187,7 +187,7 @@ function createAgain(cores: NodeCores = {}): Promise<void> {
   });
 }
 
-Deno.test("after a stand-in node has handed off a hinted write, its next write to the same key does not overwrite the first", () =>
+Deno.test("if stand-ins take a write, hand it off, and then take another write without a context to the same key, both values are kept", () =>
   createAgain());
 
 Deno.test("planted bug: a hint store reuses its version-vector id after a handoff, and a write is lost", () =>

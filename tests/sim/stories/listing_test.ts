@@ -97,7 +97,7 @@ Deno.test("planted bug is caught: a listing contains only the keys that one owne
   assertEquals(missing.length, 100);
 });
 
-Deno.test("planted bug is caught: a listing skips a partition if one of its owners has no keys", async () => {
+Deno.test("planted bug is caught: a listing skips a partition as soon as one owner reports that it is empty", async () => {
   const isEmpty = (digests: readonly (Uint8Array | null)[]) =>
     digests.some((digest) => LISTING_CORE.isEmpty([digest]));
   const { missing } = await mistakesOf({ keyLister: { isEmpty } }, 4);

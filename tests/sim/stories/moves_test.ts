@@ -65,7 +65,7 @@ Deno.test("FAULTS 55: a member that leaves under load exits; 57: if it is restar
     assertEquals(cluster.nodes.length, 3);
   }));
 
-Deno.test("during a membership change, a second change is refused before its deadline, with a reason", () =>
+Deno.test("during a membership change, a request for a second change does not time out, but is refused with `change-under-way`", () =>
   onStage({ nodes: 4 }, async (stage) => {
     const { cluster } = stage;
     const client = await cluster.connect({ to: [0] });
@@ -97,7 +97,7 @@ Deno.test("the preview of a leave reports a member that cannot be reached, as th
     assertEquals(left.ok ? null : left.code, "unreachable");
   }));
 
-Deno.test("`replace` by an existing member, `forceRemove` of a live member and `join` with data are all refused", () =>
+Deno.test("a member cannot `replace` another member, `forceRemove` refuses a live member, and a node that holds data cannot `join`", () =>
   onStage({ nodes: 3 }, async (stage) => {
     const { cluster } = stage;
     const member = await cluster.connect({ to: [1] });

@@ -148,7 +148,7 @@ Deno.test("two members with N = 3 keep two replicas, `status` says so, and W = 3
     assertMatch((await failureOf(client.get("k", { r: 3 }))).message, /R = 3 is more than the 2 replicas/);
   }));
 
-Deno.test("a single member with N = 3 serves requests, and W = 2 is refused", () =>
+Deno.test("a one-member cluster with N = 3 serves requests, but refuses a write with W = 2", () =>
   onStage({ nodes: 1 }, async ({ cluster }) => {
     const client = await cluster.connect();
     await client.put("k", "v");

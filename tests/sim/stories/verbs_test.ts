@@ -54,7 +54,7 @@ Deno.test("an update whose answer is lost is applied once", () =>
     assertEquals([(await client.get("balance")).texts(), merges], [["110"], 1]);
   }));
 
-Deno.test("an update does not change when the value expires", () =>
+Deno.test("an update keeps the expiry time of the value", () =>
   onStage({ nodes: 3 }, async ({ cluster, sleep }) => {
     const client = await cluster.connect();
     await sleep(2_000); // by then the members have agreed on the time
@@ -68,7 +68,7 @@ Deno.test("an update does not change when the value expires", () =>
     assertEquals((await client.get("session")).text(), undefined);
   }));
 
-Deno.test("every write returns a context, with which the next write replaces its value", () =>
+Deno.test("every write returns a context, and a later write with that context replaces the written value", () =>
   onStage({ nodes: 3 }, async ({ cluster }) => {
     const client = await cluster.connect();
     let { context } = await client.put("k", "0");
