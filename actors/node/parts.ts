@@ -250,8 +250,7 @@ export async function onForgotten(
   { env, journal, collection, state, system }: Materials,
   start: ProcessStart,
 ): Promise<void> {
-  // Several members may report the same forgotten start. Ignore a repeated report, unless this node has yet to raise
-  // its own start number (`journal.life`) above `start.life`.
+  // Several members may make the same report. Ignore it if this node has handled it already.
   if (state.trust.knows(start)) return;
   collection.doubt();
   env.log.error("the directory is an older copy: this node fetches all data again, and no longer votes", {

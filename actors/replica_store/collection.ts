@@ -29,7 +29,7 @@ export type Epochs = {
 
 /** What a member reports about its rounds of tombstone collection, in every gossip message. */
 export interface Said extends Epochs {
-  /** Whether the member is sure that it knows the last rounds of tombstone collection. */
+  /** Whether these round numbers are up to date. False just after a join, or after a start from an old backup. */
   readonly isSure: boolean;
 }
 

@@ -193,7 +193,7 @@ export type ReplicaStoreProtocol = ControlProtocol & {
     { directory: string; onProgress: (fraction: number) => void },
     { copied: Promise<EngineStats> },
   ];
-  /** Read one page of a partition and return its expired keys; null if no partition has any. Never sent to a peer. */
+  /** Return the next batch of expired keys; null if the store has none. Never sent to a peer. */
   expired: [{ nowMs: number }, ExpiryStep | null];
   describe: [Record<never, never>, ReplicaStoreStatus];
 };
