@@ -20,7 +20,7 @@ Deno.test("run: the numbers of passed and failed tests are read from the output 
   }
 });
 
-Deno.test("test runner: by default it runs only the product's tests; --all selects all tests, and a path the tests below it", () => {
+Deno.test("test runner: by default it runs only the product's tests; --all selects all tests, and a path selects the tests in it", () => {
   const pathsOf = (...given: string[]) => argumentsOf(given).filter((one) => !one.startsWith("-"));
   assertEquals(pathsOf().includes("actors"), true);
   assertEquals(pathsOf().includes("tests"), false);

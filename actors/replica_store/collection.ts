@@ -47,7 +47,7 @@ export interface CollectionOptions {
   readonly save: (said: Said) => Promise<void>;
 }
 
-/** The round numbers in a cluster that has never collected a tombstone. */
+/** The progress of a cluster that has never collected a tombstone. */
 export const NO_EPOCHS: Epochs = { announced: 0, closed: 0, sealed: 0 };
 
 /**

@@ -54,7 +54,7 @@ export interface ReplicaStoreOptions {
   readonly collection: Collection;
   /** Called when all partitions are complete again. Deletes the saved note that acknowledged writes may be missing. */
   readonly onComplete: () => void;
-  /** Saves a note for the next start that acknowledged writes may be missing. Rejects if saving fails. */
+  /** Records on disk that the store may lack data, so that a restart does not forget it. Rejects if this fails. */
   readonly onIncomplete: () => Promise<void>;
   /** Whether the other members have confirmed that this node's data directory is not an old backup. */
   readonly isConfirmed: () => boolean;

@@ -36,7 +36,7 @@ interface Change<P extends Parameters> {
   readonly summary: string;
   readonly description: string;
   readonly query: P;
-  /** Make the change. `member` is the member that the parameter `node` names. */
+  /** Make the change. `member` is the member that the HTTP request names. */
   make(call: Call<P>, planned: Planned, member: MemberState): Promise<unknown>;
 }
 
