@@ -279,7 +279,7 @@ Deno.test("hash tree: a leaf is not split before it exceeds its maximum number o
   assertEquals([tree.leaves, tree.isSettled, tree.digest()], [11, true, digestOf(...LEAVES)]);
 });
 
-Deno.test("hash tree: a leaf with too many keys is split only if it contains a key that qualifies as a leaf boundary", () => {
+Deno.test("hash tree: a leaf with too many keys is split only at a key whose hash marks it as a boundary", () => {
   const keys = FIRST.length + SECOND.length;
   const tree = new HashTree(true, FEW, keys - 1);
   for (const { key, hash } of [...FIRST, ...SECOND, THIRD[0]!]) tree.change(key, null, hash);

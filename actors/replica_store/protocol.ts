@@ -79,17 +79,17 @@ export interface VersionRequest extends Placement, Traced {
   readonly crc32c: number;
   /** The context that the client sent, not checked yet; null if there is none. */
   readonly context: Uint8Array | null;
-  /** See `PutRequest.ttlMs`. */
+  /** The value expires after this many milliseconds. */
   readonly ttlMs?: number | undefined;
-  /** See `PutRequest.expiresMs`. */
+  /** When the value expires, in milliseconds since the Unix epoch. */
   readonly expiresMs?: number | undefined;
   /** Whether the write also overwrites values that the client has not read. Set only if this is the only replica. */
   readonly replace?: boolean | undefined;
-  /** See `PutRequest.contentType`. */
+  /** The media type of the value. */
   readonly contentType?: string | undefined;
-  /** See `PutRequest.ageMs`. */
+  /** When the stored value was written. Only set if this write changes its expiry time or deletes it as expired. */
   readonly ageMs?: number | undefined;
-  /** See `PutRequest.adds`. */
+  /** Whether the write is an increment. Then `value` is the amount, as decimal text. */
   readonly adds?: boolean | undefined;
   /** All retries of the client's write have the same id. */
   readonly requestId: RequestId;

@@ -147,7 +147,7 @@ export class Trees {
       if (slice === null) return "failed";
       this.#learn(partition, place.after, slice);
     }
-    // Continue with another partition, so that small partitions do not wait for large ones.
+    // An unfinished partition goes to the back of the queue, so that small partitions do not wait for large ones.
     this.#unsettled.delete(partition);
     if (!tree.isSettled) this.#unsettled.add(partition);
     return this.#unsettled.size > 0 ? "more" : "done";

@@ -128,7 +128,7 @@ export class Collection {
     return null;
   }
 
-  /** Read the whole collection. Throws if it is too large, or if it is empty and the key has another type. */
+  /** Read the whole collection. Throws if it is too large, or if the key holds only data of another Redis type. */
   async all(): Promise<readonly Item[]> {
     const all: Item[] = [];
     let sizeBytes = 0;
