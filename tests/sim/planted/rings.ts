@@ -17,7 +17,6 @@ import type { NodeId } from "../../../actors/objects/ids.ts";
 import { mayDrop } from "../../../actors/replica_store/ownership.ts";
 import { type Bug, ONE_OF_TWO, SHORT_MS } from "./bug.ts";
 import { changing, founded, putBack } from "./timetable.ts";
-import { exchange, type ExchangeOptions, type Outcome, type Side } from "../../../actors/repair/exchange.ts";
 
 /** Ignores rumours about nodes that it does not consider alive. So it never takes back a suspicion. */
 class Grudge extends Membership {
@@ -72,12 +71,6 @@ export const RING_BUGS: readonly Bug[] = [
     plant: () => ({ cores: { refiller: { sourcesOf: () => [] } } }),
   },
   {
-    name: "the copy of a partition ends after its first page",
-    breaks: "the new owners lack most keys, and their reads count all the same",
-    plan: CHANGING,
-    plant: () => ({ cores: { refiller: { exchange: firstPageOnly } } }),
-  },
-  {
     name: "a put asks only the old owners of a partition that moves",
     breaks: "the new owners lack the writes that were made after the copy",
     plan: CHANGING,
@@ -123,11 +116,3 @@ export const RING_BUGS: readonly Bug[] = [
     plant: () => ({ cores: { gossiper: { membership: (...known) => new Grudge(...known) } } }),
   },
 ];
-
-/** Always copies a partition in pages of one key, and takes the first page for the last. */
-function firstPageOnly(options: ExchangeOptions): Promise<Outcome> {
-  const theirs: Side = {
-    ask: async (kind, body) => ({ ...await options.theirs.ask(kind, body) as object, next: null }) as never,
-  };
-  return exchange({ ...options, theirs, fetchesAll: true, batchKeys: 1 });
-}

@@ -8,7 +8,8 @@ import { ANTI_ENTROPY_CORE } from "../../../actors/repair/anti_entropy.ts";
 import { HashTree } from "../../../actors/repair/hash_tree.ts";
 import type { ObjectHash } from "../../../actors/objects/hash.ts";
 import { REPLICA_STORE_CORE } from "../../../actors/replica_store/options.ts";
-import { APART, type Bug } from "./bug.ts";
+import type { ExchangeOptions, Outcome, Side } from "../../../actors/repair/exchange.ts";
+import { APART, type Bug, ONE_OF_TWO } from "./bug.ts";
 
 const { objectHash } = REPLICA_STORE_CORE;
 const { exchange } = ANTI_ENTROPY_CORE;
@@ -23,6 +24,14 @@ class DeafTree extends HashTree {
   override change(key: Uint8Array, before: ObjectHash | null, after: ObjectHash | null): void {
     if (this.isHeard(before)) super.change(key, before, after);
   }
+}
+
+/** When it copies a whole partition, takes the first page of objects for the last. */
+function firstPageOnly(options: ExchangeOptions): Promise<Outcome> {
+  const theirs: Side = {
+    ask: async (kind, body) => ({ ...await options.theirs.ask(kind, body) as object, next: null }) as never,
+  };
+  return exchange(options.fetchesAll ? { ...options, theirs } : options);
 }
 
 /** Bugs in hash trees and in anti-entropy. */
@@ -76,6 +85,12 @@ export const TREE_BUGS: readonly Bug[] = [
         },
       },
     }),
+  },
+  {
+    name: "the copy of a partition ends after its first page",
+    breaks: "a node that has lost its disk lacks most keys, and its reads count all the same",
+    plan: { kind: "pages", faults: ["wipe"], quorum: ONE_OF_TWO },
+    plant: () => ({ cores: { refiller: { exchange: firstPageOnly } } }),
   },
   {
     name: "hash trees that differ are taken for equal",
