@@ -270,7 +270,7 @@ export function shortened(sibling: Sibling): Sibling {
   return left.length === 0 ? rest : { ...rest, tally: encodeTally({ changedMs, entries: left }) };
 }
 
-/** Of two copies of the same counter version, returns the one whose list of increments is not compacted yet. */
+/** Compares two copies of the same counter version, and returns the one whose increments are not compacted yet. */
 export function longerCopy(a: Sibling, b: Sibling): Sibling {
   if (b.tally === undefined) return a;
   if (a.tally === undefined) return b;
