@@ -48,9 +48,9 @@ export interface OwnerObjects extends Pick<Objects, "entries" | "done"> {
 
 const MOST_AT_ONCE = 16;
 
-/** Whether an owner's page of keys counts towards R. `copy.ok` is false if the owner may have missed writes. */
-function counts({ ok, isDamaged }: KeyPage, copy: ReadAnswer): boolean {
-  return ok && !isDamaged && copy.ok;
+/** Whether an owner's answer counts towards R. The arguments are reads from that owner before and after the answer. */
+function isComplete(before: ReadAnswer, after: ReadAnswer): boolean {
+  return before.ok && after.ok;
 }
 
 /** Merges the owners' pages of keys, up to the smallest `next` of any page. After that key, keys may be missing. */
@@ -179,6 +179,6 @@ function earliest(ends: readonly (Uint8Array | null)[]): Uint8Array | null {
 }
 
 /** Decisions that a test can replace to plant a bug. */
-export const LISTING_CORE = { counts, merged, existing, isEmpty };
+export const LISTING_CORE = { isComplete, merged, existing, isEmpty };
 
 export type ListingCore = typeof LISTING_CORE;

@@ -206,16 +206,14 @@ class KeyLister {
     const digests = new Map(partitions.map((partition) => [partition, [] as (Uint8Array | null)[]]));
     await Promise.all([...owned].map(async ([owner, places]) => {
       const asked = { epoch: ring.epoch, partitions: places.map(({ partition }) => partition) };
-      const answers = this.#hasFailed(owner) ? null : await this.#ask(owner, (store, terms) =>
-        Promise.all([
-          store.ask("treeRoots", asked, terms),
-          store.ask("standing", {}, terms),
-          store.ask("inspect", { key: ANY_KEY, partition: places[0]!.partition }, terms),
-        ]));
+      const answers = this.#hasFailed(owner)
+        ? null
+        : await this.#ask(owner, places[0]!.partition, (store, terms) =>
+          Promise.all([store.ask("standing", {}, terms), store.ask("treeRoots", asked, terms)]));
       // An owner with incomplete data may lack keys. So none of that owner's partitions counts as empty.
-      const isComplete = answers !== null && answers[1].incomplete.length === 0 && answers[2].ok;
+      const isComplete = answers?.[0].incomplete.length === 0;
       for (const [i, { partition }] of places.entries()) {
-        digests.get(partition)!.push(isComplete ? answers[0].digests[i] ?? null : null);
+        digests.get(partition)!.push(isComplete ? answers[1].digests[i] ?? null : null);
       }
     }));
     return new Set(partitions.filter((partition) => this.options.core.isEmpty(digests.get(partition)!)));
@@ -269,14 +267,12 @@ class KeyLister {
 
   /** Asks an owner for keys. Returns null without an answer, or if the owner's copy of the partition is not intact. */
   async #keysOf(owner: NodeId, stretch: Stretch & { readonly most: number }): Promise<OwnerPage | null> {
-    const { partition } = stretch;
-    // `inspect` reports whether the owner has lost data. Send it after `treeKeys`, to notice a loss during that scan.
-    const answers = await this.#ask(owner, (store, terms) =>
-      Promise.all([
-        store.ask("treeKeys", stretch, terms),
-        store.ask("inspect", { key: ANY_KEY, partition }, terms),
-      ]));
-    return answers !== null && this.options.core.counts(...answers) ? { owner, ...answers[0] } : null;
+    const page = await this.#ask(
+      owner,
+      stretch.partition,
+      (store, terms) => store.ask("treeKeys", stretch, terms),
+    );
+    return page?.ok && !page.isDamaged ? { owner, ...page } : null;
   }
 
   async #objectsOf({ keys }: Part<Candidate>, placement: Placement): Promise<OwnerObjects[] | null> {
@@ -288,23 +284,34 @@ class KeyLister {
     const answers = await Promise.all([...wanted].map(async ([owner, some]) => {
       const asked = some.map(({ key }) => key);
       const body = { partition, epoch, keys: asked };
-      const answer = await this.#ask(owner, (store, terms) => store.ask("treeObjects", body, terms));
+      const answer = await this.#ask(
+        owner,
+        partition,
+        (store, terms) => store.ask("treeObjects", body, terms),
+      );
       return answer?.ok && answer.done > 0 ? { ...answer, asked } : null;
     }));
     const arrived = answers.filter((answer) => answer !== null);
     return arrived.length === answers.length ? arrived : null;
   }
 
-  /** Sends messages to the store of an owner. Returns null if the owner does not answer. */
+  /**
+   * Sends messages to the store of an owner. Returns null if the owner does not answer, or if its copy of `partition`
+   * is incomplete. An owner can lose its data, or finish fetching it, between any two messages. So this method checks
+   * the copy both before and after the messages.
+   */
   async #ask<T>(
     owner: NodeId,
+    partition: number,
     ask: (store: ReturnType<typeof storeOf>, terms: AskOptions) => Promise<T>,
   ): Promise<T | null> {
     try {
+      const store = storeOf(this.context, owner);
       const terms = { timeoutMs: ASK_MS, signal: this.questions.signalOf(owner) };
-      const answer = await ask(storeOf(this.context, owner), terms);
+      const inspect = () => store.ask("inspect", { key: ANY_KEY, partition }, terms);
+      const [before, answer, after] = await Promise.all([inspect(), ask(store, terms), inspect()]);
       this.#failures.delete(owner);
-      return answer;
+      return this.options.core.isComplete(before, after) ? answer : null;
     } catch (error) {
       if (!(error instanceof AskError)) throw error;
       this.#failures.set(owner, this.#now());

@@ -6,7 +6,7 @@ import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testi
 import type { Client } from "../../../net/client/client.ts";
 import type { ClientErrorCode, DenamoError } from "../../../net/client/errors.ts";
 import type { NodeCores } from "../../../net/node.ts";
-import { failureOf, onStage } from "../stage.ts";
+import { failureOf, machine, onStage } from "../stage.ts";
 
 async function keysOf(client: Client, prefix = ""): Promise<string[]> {
   const keys = await Array.fromAsync(client.keys({ prefix }), decodeUtf8);
@@ -158,7 +158,35 @@ Deno.test("listing: if all owners of a partition have lost their data, the listi
 });
 
 Deno.test("planted bug is caught: a listing trusts incomplete copies of a partition", async () => {
-  assert(Array.isArray(await listedAfterLoss({ keyLister: { counts: ({ ok }) => ok } })));
+  assert(Array.isArray(await listedAfterLoss({ keyLister: { isComplete: () => true } })));
+});
+
+/** Lists items while this node's store loses its data: after it has sent the keys, before it is asked for values. */
+async function itemsDuringLoss(cores: NodeCores): Promise<string[]> {
+  let items: string[] = [];
+  const node = { storage: { engine: "memory" as const, persist: false } };
+  const unrepaired = { antiEntropy: { partnersOf: () => [] }, refiller: { sourcesOf: () => [NOBODY] } };
+  await onStage({ nodes: 3, node, cores: { ...unrepaired, ...cores } }, async ({ cluster, world, sleep }) => {
+    const cart = (await cluster.connect({ to: [0] })).items("cart");
+    await cart.set("book", "1");
+    await sleep(1_000);
+    for (const index of [1, 2]) world.pauseNode(machine(index));
+    const listed = Array.fromAsync(cart.range(), ({ item }) => decodeUtf8(item));
+    await sleep(10);
+    cluster.node(0).crash("replica_store");
+    await sleep(500);
+    for (const index of [1, 2]) world.resumeNode(machine(index));
+    items = await listed;
+  });
+  return items;
+}
+
+Deno.test("listing: no item is missing if an owner loses its data in the middle of the listing (seed 9301905)", async () => {
+  assertEquals(await itemsDuringLoss({}), ["book"]);
+});
+
+Deno.test("planted bug is caught: a listing accepts values from an owner that has lost its data", async () => {
+  assertEquals(await itemsDuringLoss({ keyLister: { isComplete: () => true } }), []);
 });
 
 Deno.test("listing: no key is missing while a node joins and partitions move", () =>
