@@ -7,6 +7,10 @@
  * because an acknowledged write may be on any W of them. So if an owner is down, the refiller waits for it. If an
  * owner's copy is incomplete, too, the refiller fetches the data that this owner has.
  *
+ * The owners are asked one after the other. Meanwhile one of them may get a write back after a loss, and another one
+ * may lose it, so that neither has it when it is asked. So a fetch counts only if the owner has not lost data or
+ * restarted since the first owner was asked.
+ *
  * The exchange of anti-entropy (`exchange.ts`) fetches the data, and skips everything that this node has already. So
  * after an interruption the refiller continues where it was.
  *
@@ -17,7 +21,7 @@
  */
 
 import type { NodeId } from "../objects/ids.ts";
-import type { Loss, Losses } from "../replica_store/protocol.ts";
+import type { Loss, Losses, MoveProgress } from "../replica_store/protocol.ts";
 import type { Standing } from "../replica_store/removal_protocol.ts";
 import { TREE_ITEMS } from "../replica_store/tree_protocol.ts";
 import { sourcesOf } from "../ring_manager/moves.ts";
@@ -75,9 +79,13 @@ export function refiller(options: RefillerOptions): ActorSpec<RefillerProtocol> 
 interface Source {
   /** The epoch of the owner's ring; -1 if the owner does not answer. */
   readonly epoch: number;
+  /** The id that the owner's store had before this node looked at the data of any owner. */
+  readonly life?: string | undefined;
   /** The partitions in which the owner has the same data as this node. */
   readonly same: ReadonlySet<number>;
 }
+
+const SILENT: Source = { epoch: -1, same: new Set() };
 
 class Refill {
   fetchedBytes = 0;
@@ -91,10 +99,12 @@ class Refill {
     let refilled = 0;
     for (let from = 0; from < losses.length; from += TREE_ITEMS) {
       const batch = losses.slice(from, from + TREE_ITEMS);
+      const reports = new Map<NodeId, MoveProgress | null>();
+      for (const owner of new Set(batch.flatMap(ownersOf))) reports.set(owner, await this.#progressOf(owner));
       const sources = new Map<NodeId, Source>();
-      for (const owner of new Set(batch.flatMap(ownersOf))) {
+      for (const [owner, progress] of reports) {
         const shared = batch.filter((loss) => ownersOf(loss).includes(owner));
-        sources.set(owner, await this.#examine(owner, ring.epoch, shared));
+        sources.set(owner, await this.#examine(owner, progress, ring.epoch, shared));
       }
       for (const loss of batch) {
         let isComplete = true;
@@ -109,13 +119,29 @@ class Refill {
     if (refilled > 0) this.context.log.info("partitions were refilled", { refilled, of: losses.length });
   }
 
-  /** Asks another owner for its epoch, and in which partitions it has the same data as this node. */
-  async #examine(owner: NodeId, epoch: number, losses: readonly Loss[]): Promise<Source> {
-    const progress = await storeOf(this.context, owner).ask("progress", {}, ASK).catch(() => null);
-    if (progress === null) return { epoch: -1, same: new Set() };
+  #progressOf(owner: NodeId): Promise<MoveProgress | null> {
+    return storeOf(this.context, owner).ask("progress", {}, ASK).catch(() => null);
+  }
+
+  /** Whether an owner's store has neither restarted nor lost data since it reported `life`. */
+  async #hasKeptAll(owner: NodeId, { life }: Pick<Source, "life">): Promise<boolean> {
+    const progress = await this.#progressOf(owner);
+    return progress !== null && progress.life === life;
+  }
+
+  /** Asks another owner in which partitions it has the same data as this node. */
+  async #examine(
+    owner: NodeId,
+    progress: MoveProgress | null,
+    epoch: number,
+    losses: readonly Loss[],
+  ): Promise<Source> {
+    if (progress === null) return SILENT;
     const partitions = losses.map(({ partition }) => partition);
     const { roots } = await rootsOf(this.context, owner, { epoch, partitions });
-    return { epoch: progress.epoch, same: new Set(partitions.filter((_, at) => isEqual(roots[at]!))) };
+    if (!await this.#hasKeptAll(owner, progress)) return SILENT;
+    const same = new Set(partitions.filter((_, at) => isEqual(roots[at]!)));
+    return { epoch: progress.epoch, life: progress.life, same };
   }
 
   /** Fetches everything that an owner has in a partition. Returns false if data is still missing. */
@@ -125,7 +151,7 @@ class Refill {
     if (source.same.has(partition)) return true;
     // Compare again, because this node may just have fetched the same data from another owner.
     const roots = (await rootsOf(this.context, owner, { epoch, partitions: [partition] })).roots[0]!;
-    if (isEqual(roots)) return true;
+    if (isEqual(roots)) return await this.#hasKeptAll(owner, source);
     const { core, budget } = this.options;
     const { isThrough, bytes } = await core.exchange({
       placement: { partition, epoch },
@@ -136,7 +162,7 @@ class Refill {
     this.fetchedBytes += bytes;
     // The fetch succeeds even if it skipped records that are damaged at the other owner. Otherwise two owners with one
     // damaged record each could never finish fetching from each other.
-    return isThrough;
+    return isThrough && await this.#hasKeptAll(owner, source);
   }
 }
 

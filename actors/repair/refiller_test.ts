@@ -151,7 +151,14 @@ Deno.test("refiller: it asks each owner for the root hashes of all lost partitio
   const { refilled, asked, lines, pass, stop } = await begin({ lost: [0, 1, 2] });
   await pass(5_000);
   assertEquals(refilled, [0, 1, 2]);
-  assertEquals(asked, ["b2 progress", "b2 treeRoots", "c3 progress", "c3 treeRoots"]);
+  assertEquals(asked, [
+    "b2 progress",
+    "c3 progress",
+    "b2 treeRoots",
+    "b2 progress",
+    "c3 treeRoots",
+    "c3 progress",
+  ]);
   assertEquals(lines.filter((line) => line.includes("partitions were refilled")).length, 1);
   await stop();
 });

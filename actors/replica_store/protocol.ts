@@ -22,6 +22,7 @@ import {
   type Shape,
   type Shaped,
   tagged,
+  text,
 } from "../runtime/shape.ts";
 import { LIMITS } from "../runtime/limits.ts";
 import type { ReadAnswer, ReplicaRead, ReplicaWrite, WriteRefusal } from "./key_requests.ts";
@@ -153,7 +154,13 @@ export const REPLICA_STORE_MESSAGES = {
   /** List the partitions that this node has finished copying to its disk for the running membership change. */
   progress: {
     body: record({}),
-    reply: record({ epoch: integer(1), since: integer(1), ready: FIELD.partitions }),
+    reply: record({
+      epoch: integer(1),
+      since: integer(1),
+      ready: FIELD.partitions,
+      /** A random id. It changes when the store starts or loses data. Older releases do not send it. */
+      life: optional(text(64)),
+    }),
   },
   /** Report how many keys and about how many bytes this node holds of each partition. */
   weigh: { body: record({}), reply: record({ partitions: FIELD.partitions, keys: counts, bytes: counts }) },
