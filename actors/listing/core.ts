@@ -53,6 +53,11 @@ function isComplete(before: ReadAnswer, after: ReadAnswer): boolean {
   return before.ok && after.ok;
 }
 
+/** Whether an owner has sent an object for each key that its answer covers. An owner omits damaged records. */
+function hasAll({ entries, done }: Pick<Objects, "entries" | "done">): boolean {
+  return done > 0 && entries.length === done;
+}
+
 /** Merges the owners' pages of keys, up to the smallest `next` of any page. After that key, keys may be missing. */
 function merged(pages: readonly OwnerPage[]): Part<Candidate> {
   const next = earliest(pages.map((page) => page.next));
@@ -179,6 +184,6 @@ function earliest(ends: readonly (Uint8Array | null)[]): Uint8Array | null {
 }
 
 /** Decisions that a test can replace to plant a bug. */
-export const LISTING_CORE = { isComplete, merged, existing, isEmpty };
+export const LISTING_CORE = { isComplete, hasAll, merged, existing, isEmpty };
 
 export type ListingCore = typeof LISTING_CORE;

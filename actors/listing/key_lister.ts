@@ -289,7 +289,7 @@ class KeyLister {
         partition,
         (store, terms) => store.ask("treeObjects", body, terms),
       );
-      return answer?.ok && answer.done > 0 ? { ...answer, asked } : null;
+      return answer?.ok && this.options.core.hasAll(answer) ? { ...answer, asked } : null;
     }));
     const arrived = answers.filter((answer) => answer !== null);
     return arrived.length === answers.length ? arrived : null;

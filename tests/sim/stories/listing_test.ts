@@ -2,6 +2,7 @@
 
 import { decodeUtf8 } from "../../../actors/runtime/bytes.ts";
 import { LISTING_CORE } from "../../../actors/listing/core.ts";
+import { NODE_MEMORY_CORE } from "../../../actors/node/stores.ts";
 import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { ClientErrorCode, DenamoError } from "../../../net/client/errors.ts";
@@ -186,7 +187,37 @@ Deno.test("listing: no item is missing if an owner loses its data in the middle 
 });
 
 Deno.test("planted bug is caught: a listing accepts values from an owner that has lost its data", async () => {
-  assertEquals(await itemsDuringLoss({ keyLister: { isComplete: () => true } }), []);
+  assertEquals(await itemsDuringLoss({ keyLister: { isComplete: () => true, hasAll: () => true } }), []);
+});
+
+Deno.test("listing: no item is missing if a record is damaged after its owner has named the key", () => {
+  let isDamaged = false;
+  const openEngine: typeof NODE_MEMORY_CORE.openEngine = async (...how) => {
+    const engine = await NODE_MEMORY_CORE.openEngine(...how);
+    const [get, scan] = [engine.get.bind(engine), engine.scan.bind(engine)];
+    const damaged = (record: Uint8Array) => isDamaged ? record.slice(0, -1) : record;
+    engine.get = (...where) => {
+      const record = get(...where);
+      return record && damaged(record);
+    };
+    engine.scan = async (options) => {
+      const page = await scan(options);
+      return { ...page, entries: page.entries.map((one) => ({ ...one, record: damaged(one.record) })) };
+    };
+    return engine;
+  };
+  const cores = (index: number) => index === 0 ? { memory: { openEngine } } : {};
+  return onStage({ nodes: 3, cores }, async ({ cluster, world, sleep }) => {
+    const cart = (await cluster.connect({ to: [0] })).items("cart");
+    await cart.set("book", "1");
+    await sleep(1_000);
+    for (const index of [1, 2]) world.pauseNode(machine(index));
+    const listed = Array.fromAsync(cart.range(), ({ item }) => decodeUtf8(item));
+    await sleep(10);
+    isDamaged = true;
+    for (const index of [1, 2]) world.resumeNode(machine(index));
+    assertEquals(await listed, ["book"]);
+  });
 });
 
 Deno.test("listing: no key is missing while a node joins and partitions move", () =>
