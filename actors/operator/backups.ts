@@ -1,6 +1,7 @@
 /** Makes backups of a node, one at a time. A backup may take longer than a request, so clients ask for its progress. */
 
 import type { Refusal } from "../ring_manager/protocol.ts";
+import type { Random } from "../runtime/environment.ts";
 
 /** The outcome of a backup. Some of its files may be hard links, which need no space of their own. */
 export type BackupOutcome = {
@@ -22,17 +23,20 @@ export type BackupProgress =
 /** Makes a backup in a directory. Resolves to an outcome even if the backup fails. */
 export type BackUp = (directory: string, onProgress: (fraction: number) => void) => Promise<BackupOutcome>;
 
+const NUMBERS = 2 ** 30;
+
 export class Backups {
   readonly #last = { number: 0, fraction: 0, outcome: null as BackupOutcome | null };
 
-  constructor(readonly backUp: BackUp) {}
+  constructor(readonly backUp: BackUp, readonly random: Pick<Random, "integer">) {}
 
   begin(directory: string): BackupBegun {
     const last = this.#last;
     if (last.number > 0 && last.outcome === null) {
       return { ok: false, code: "busy", message: "another backup is being made; try again when it is done" };
     }
-    const number = last.number + 1;
+    // A counter would begin again after a restart. A client could then take another backup for its own.
+    const number = 1 + this.random.integer(NUMBERS);
     Object.assign(last, { number, fraction: 0, outcome: null });
     const failed = (error: unknown): BackupOutcome => ({ ok: false, code: "failed", message: String(error) });
     void this.backUp(directory, (fraction) => last.fraction = fraction)

@@ -33,7 +33,7 @@ export function operator(options: OperatorOptions): ActorSpec<OperatorActorProto
     name: "operator",
     reentrant: true,
     async start(context) {
-      const backups = new Backups(options.backUp);
+      const backups = new Backups(options.backUp, context.environment.random);
       const candidacy = new Candidacy(options.asked.load(), options.seeds.length > 0);
       const self = { options, context, candidacy };
       const health = new Health(self);

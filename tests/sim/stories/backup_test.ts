@@ -381,3 +381,16 @@ Deno.test("a node makes one backup at a time, and reports how each one ended", (
     const error = await failureOf(client.admin("backup", { directory: "" }));
     assertEquals(error.code, "bad-request");
   }));
+
+Deno.test("after a restart, a node does not report a later backup as the outcome of an interrupted one", () =>
+  onStage({ nodes: 3 }, async (stage) => {
+    const { cluster } = stage;
+    const client = await cluster.connect({ to: [0] });
+    const begun = await client.admin("backup", { directory: "/interrupted" });
+    assert(begun.ok);
+    cluster.kill(0);
+    await cluster.start(0);
+    await backUp(stage, 0);
+    const progress = await client.admin("backupProgress", { number: begun.number });
+    assert(!progress.ok, JSON.stringify(progress));
+  }));
