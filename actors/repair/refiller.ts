@@ -44,7 +44,7 @@ export type CopyStatus = {
 };
 
 /** Decisions that a test can replace to plant a bug. */
-export const REFILLER_CORE = { sourcesOf, exchange, fateOf };
+export const REFILLER_CORE = { sourcesOf, exchange, fateOf, hasKeptAll };
 
 export interface RefillerOptions {
   readonly node: NodeId;
@@ -85,6 +85,11 @@ interface Source {
   readonly same: ReadonlySet<number>;
 }
 
+/** Whether a store has neither restarted nor lost data between two reports of its random id (`life`). */
+function hasKeptAll(before: Source["life"], after: Source["life"]): boolean {
+  return before === after;
+}
+
 const SILENT: Source = { epoch: -1, same: new Set() };
 
 class Refill {
@@ -123,10 +128,9 @@ class Refill {
     return storeOf(this.context, owner).ask("progress", {}, ASK).catch(() => null);
   }
 
-  /** Whether an owner's store has neither restarted nor lost data since it reported `life`. */
   async #hasKeptAll(owner: NodeId, { life }: Pick<Source, "life">): Promise<boolean> {
     const progress = await this.#progressOf(owner);
-    return progress !== null && progress.life === life;
+    return progress !== null && this.options.core.hasKeptAll(life, progress.life);
   }
 
   /** Asks another owner in which partitions it has the same data as this node. */

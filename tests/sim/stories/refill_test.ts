@@ -58,13 +58,16 @@ Deno.test("a node with a slow disk fetches all its lost data from the other owne
     assertEquals(await keysOnceServing(stage, client), 6);
   }));
 
-Deno.test("no write is lost if two owners lose their data one after the other while a new member copies from them", () => {
+/** Two owners lose their data one after the other while a new member copies from them. Returns the lost keys. */
+async function lostDuringJoin(core: Partial<typeof REFILLER_CORE>): Promise<string[]> {
+  const lost: string[] = [];
   /** The nodes whose transfers are slow. The test decides when they go on. */
   const slow = new Map<number, PromiseWithResolvers<void>>();
   const waiting = new Set<number>();
   const cores = (index: number) => ({
     antiEntropy: { partnersOf: () => [] },
     refiller: {
+      ...core,
       async exchange(...[options]: Parameters<typeof REFILLER_CORE.exchange>) {
         if (slow.has(index)) waiting.add(index);
         await slow.get(index)?.promise;
@@ -76,7 +79,7 @@ Deno.test("no write is lost if two owners lose their data one after the other wh
     slow.get(index)!.resolve();
     slow.delete(index);
   };
-  return onStage({ nodes: 3, machines: 4, node: { storage: { persist: false } }, cores }, async (stage) => {
+  await onStage({ nodes: 3, machines: 4, node: { storage: { persist: false } }, cores }, async (stage) => {
     const { cluster, world, sleep, until } = stage;
     const isWhole = async (index: number) => (await statusOf(stage, index)).store.notWhole === 0;
     const client = await cluster.connect({ to: [0] });
@@ -108,8 +111,15 @@ Deno.test("no write is lost if two owners lose their data one after the other wh
     await until(() => isAtRest(client, 4));
     goOn(1);
     await until(() => isWhole(1));
-    const lost = [];
     for (const key of keys) if ((await client.get(key, { r: 3 })).values.length === 0) lost.push(key);
-    assertEquals(lost, []);
   });
+  return lost;
+}
+
+Deno.test("no write is lost if two owners lose their data one after the other while a new member copies from them", async () => {
+  assertEquals(await lostDuringJoin({}), []);
+});
+
+Deno.test("planted bug is caught: a refill trusts an owner that has lost its data meanwhile", async () => {
+  assert((await lostDuringJoin({ hasKeptAll: () => true })).length > 0);
 });
