@@ -54,18 +54,16 @@ export function mergeUsers(known: Users, more: Users): Users {
 }
 
 function isNewer(user: User, than: User | undefined): boolean {
-  if (than === undefined || user.version !== than.version) return user.version > (than?.version ?? 0);
-  return user.stamp > than.stamp;
+  if (than === undefined) return true;
+  return user.version === than.version ? user.stamp > than.stamp : user.version > than.version;
 }
 
 /** Whether a user has at least the role `needed` and access to `key`, or to all keys if `key` is absent. */
 export function mayDo({ role, prefixes }: User, needed: Role, key?: Uint8Array): boolean {
   if (role === null || ROLES.indexOf(role) < ROLES.indexOf(needed)) return false;
   if (prefixes.length === 0) return true;
-  return key !== undefined && prefixes.some((prefix) => {
-    const bytes = encodeUtf8(prefix);
-    return bytes.every((byte, at) => key[at] === byte);
-  });
+  return key !== undefined &&
+    prefixes.some((prefix) => encodeUtf8(prefix).every((byte, at) => key[at] === byte));
 }
 
 /** Encodes equal tables as equal bytes, so that members can compare checksums. */

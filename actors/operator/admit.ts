@@ -5,12 +5,11 @@
  * holds data, the vote only starts the move of partitions to the new node (`actors/ring_manager/moves.ts`).
  */
 
-import type { ReplicaStoreProtocol } from "../replica_store/protocol.ts";
 import type { Change } from "../ring_manager/plan.ts";
 import { HASH_NAME, type Ring } from "../ring_manager/ring.ts";
 import { encodeRing } from "../ring_manager/ring_codec.ts";
 import { agree, asPlanned, EMPTY_ONLY, isAway, refusal, wishFor } from "./moving.ts";
-import { AFTER_YOU, ASK, goesFirst, isCandidate, type Operator, type OperatorOptions } from "./options.ts";
+import { AFTER_YOU, ASK, goesFirst, type Operator, type OperatorOptions } from "./options.ts";
 import type { Refusal } from "../ring_manager/protocol.ts";
 import type { AdmitOutcome, Candidate } from "./protocol.ts";
 
@@ -20,7 +19,7 @@ export async function admit(self: Operator, candidate: Candidate): Promise<Admit
   const { member: { id: node }, isFirst } = candidate;
   if (node === options.node) return refusal("bad-address", "that is the address of this node itself");
   if (candidacy.misplaced !== null) return refusal("misplaced", candidacy.misplaced.message);
-  if (isCandidate(candidacy)) {
+  if (candidacy.isJoining) {
     const { claim, inDoubtWith } = candidacy;
     const haveBothClaims = claim !== null && isFirst !== undefined;
     if (haveBothClaims && inDoubtWith === null && goesFirst({ node, isFirst }, claim)) {
@@ -48,7 +47,7 @@ async function letIn(self: Operator, candidate: Candidate): Promise<AdmitOutcome
     (change === null || change.joining !== member.id || replaces === null || change.leaving === replaces);
   const isGone = replaces !== null && await isAway(self, replaces);
   // If this node holds data, the cluster is not empty: no need to ask whether other members hold data.
-  const { partitions } = await self.context.ref<ReplicaStoreProtocol>("replica_store").ask("weigh", {}, ASK);
+  const { partitions } = await self.replicaStore.ask("weigh", {}, ASK);
   let mayBeEmpty = replaces === null && partitions.length === 0;
   const wish = asPlanned(candidate, (ring) => {
     const change: Change = replaces === null

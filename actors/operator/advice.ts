@@ -7,7 +7,7 @@ import type { Help } from "./verdict.ts";
 const DEFAULT_HOST = "127.0.0.1";
 
 export function run(command: string, address: string, purpose: string): Help {
-  return { purpose, command: `denamo ${command} ${at(address)}` };
+  return { purpose, command: `denamo ${command} ${flagsFor(address)}` };
 }
 
 /** Returns the advice to restart the member at `address`. `name` is what the advice calls the member. */
@@ -25,7 +25,7 @@ export function resume(address: string): Help {
 }
 
 export function replaceAt(old: string, successor: string, known: string, purpose: string): Help {
-  return { purpose, command: `denamo replace ${old} ${at(successor)} --known-cluster-node ${known}` };
+  return { purpose, command: `denamo replace ${old} ${flagsFor(successor)} --known-cluster-node ${known}` };
 }
 
 /** Advises to start a new node at `address`, which joins the cluster of the member at `known`. */
@@ -36,7 +36,7 @@ export function addNode(address: string, known: string): Help {
 }
 
 /** The flags that select a node: `-p 3001`, or `--host 10.0.0.2 -p 3001`. */
-function at(address: string): string {
+export function flagsFor(address: string): string {
   const { host, port } = split(address);
   return host === DEFAULT_HOST ? `-p ${port}` : `--host ${host} -p ${port}`;
 }

@@ -4,17 +4,10 @@ import type { CoordinatorProtocol, CoordinatorStatus } from "../coordinator/prot
 import type { GossiperProtocol } from "../gossiper/protocol.ts";
 import type { MemberView } from "../gossiper/membership.ts";
 import type { HintStoreProtocol, HintStoreStatus } from "../handoff/protocol.ts";
-import type { ReplicaStoreProtocol, ReplicaStoreStatus } from "../replica_store/protocol.ts";
-import type { CurrentRing, RingManagerProtocol } from "../ring_manager/protocol.ts";
+import type { ReplicaStoreStatus } from "../replica_store/protocol.ts";
+import type { CurrentRing } from "../ring_manager/protocol.ts";
 import type { ProcessFigures } from "../runtime/real/process.ts";
-import {
-  ASK,
-  isCandidate,
-  type Link,
-  type LinksProtocol,
-  type Operator,
-  type RuntimeFigures,
-} from "./options.ts";
+import { ASK, type Link, type LinksProtocol, type Operator, type RuntimeFigures } from "./options.ts";
 import { type Facts, findProblems, type Reach } from "./problems.ts";
 import { Memory, type Verdict } from "./verdict.ts";
 
@@ -39,29 +32,22 @@ type Counts = Facts["requests"];
 const NO_REQUESTS: Counts = { answered: 0, failed: {} };
 
 /** Failures that are caused by the cluster, and not by the client's request. */
-const OURS: readonly string[] = ["quorum-unmet", "timeout", "unavailable", "overloaded", "ring-changing"];
+const CLUSTER_FAILURES = ["quorum-unmet", "timeout", "unavailable", "overloaded", "ring-changing"];
 
 export class Health {
   readonly #memory = new Memory();
-  #last: { readonly atMs: number; readonly look: Promise<Look> | null } = { atMs: -Infinity, look: null };
   /** The request counters at the last two health checks. Health is judged by the requests since the older check. */
   #counts: readonly [Counts, Counts] = [NO_REQUESTS, NO_REQUESTS];
   #failingSince: number | null = null;
 
   constructor(readonly self: Operator) {}
 
-  /** Returns the node's state, cached for at most `ageMs`. Rejects if one of the node's actors does not answer. */
-  look(ageMs = 0): Promise<Look> {
-    const now = this.self.context.environment.clock.now();
-    if (now - this.#last.atMs >= ageMs) this.#last = { atMs: now, look: this.#look() };
-    return this.#last.look!;
-  }
-
-  async #look(): Promise<Look> {
-    const { context, options } = this.self;
+  /** Returns the node's state. Rejects if one of the node's actors does not answer. */
+  async look(): Promise<Look> {
+    const { context, options, ringManager, replicaStore } = this.self;
     const [current, store, hints, coordinator, news, links] = await Promise.all([
-      context.ref<RingManagerProtocol>("ring_manager").ask("current", {}, ASK),
-      context.ref<ReplicaStoreProtocol>("replica_store").ask("describe", {}, ASK),
+      ringManager.ask("current", {}, ASK),
+      replicaStore.ask("describe", {}, ASK),
       context.ref<HintStoreProtocol>("hint_store").ask("describe", {}, ASK),
       context.ref<CoordinatorProtocol>("coordinator").ask("describe", {}, ASK),
       context.ref<GossiperProtocol>("gossiper").ask("describe", {}, ASK),
@@ -96,16 +82,14 @@ export class Health {
    */
   #sendRingToSilent(news: readonly MemberView[], links: readonly Link[]): void {
     const connected = new Set(links.filter((link) => link.connected).map(({ node }) => node));
-    const manager = this.self.context.ref<RingManagerProtocol>("ring_manager");
     for (const { node, liveness } of news) {
-      if (liveness !== "alive" && connected.has(node)) manager.tell("sendRing", { node });
+      if (liveness !== "alive" && connected.has(node)) this.self.ringManager.tell("sendRing", { node });
     }
   }
 
   async #incomplete({ current: { ring }, store }: Seen): Promise<ReadonlySet<number>> {
-    const replicas = this.self.context.ref<ReplicaStoreProtocol>("replica_store");
     if (store.suspects + store.notWhole === 0) return new Set();
-    const { outdated, losses } = await replicas.ask("listIncomplete", {}, ASK);
+    const { outdated, losses } = await this.self.replicaStore.ask("listIncomplete", {}, ASK);
     // Leave out partitions that move in a membership change: they are still being copied, but have lost no write.
     const moving = new Set(ring.change?.motions.map(({ partition }) => partition));
     const lost = losses.map(({ partition }) => partition).filter((one) => !moving.has(one));
@@ -134,7 +118,7 @@ export class Health {
       isStopping,
       asks: candidacy.misplaced !== null
         ? { seeds: [], refusal: candidacy.misplaced }
-        : isCandidate(candidacy) && known.length > 0
+        : candidacy.isJoining && known.length > 0
         ? { seeds: known, refusal: candidacy.refusal }
         : null,
       isFenced,
@@ -159,6 +143,6 @@ function countsOf({ gets, puts, failures }: CoordinatorStatus): Counts {
 /** Counts the requests between two checks. If the coordinator restarted in between, counts those since its restart. */
 function since(before: Counts, now: Counts): Counts {
   if (now.answered < before.answered) return since(NO_REQUESTS, now);
-  const failed = OURS.map((code) => [code, (now.failed[code] ?? 0) - (before.failed[code] ?? 0)] as const);
+  const failed = CLUSTER_FAILURES.map((code) => [code, (now.failed[code] ?? 0) - (before.failed[code] ?? 0)]);
   return { answered: now.answered - before.answered, failed: Object.fromEntries(failed) };
 }

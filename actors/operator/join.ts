@@ -1,14 +1,12 @@
 /** Joining a cluster, on the side of the joining node. Only a node without data can join. */
 
 import type { NodeId } from "../objects/ids.ts";
-import type { ReplicaStoreProtocol } from "../replica_store/protocol.ts";
-import type { RingManagerProtocol } from "../ring_manager/protocol.ts";
 import { HASH_NAME, type Ring } from "../ring_manager/ring.ts";
 import { PHASE_MS } from "../ring_manager/vote.ts";
 import { AskError } from "../runtime/messages.ts";
 import { counted } from "./advice.ts";
 import { CHANGE_MS, currentRing, notEmpty, refusal } from "./moving.ts";
-import { ASK, isCandidate, type Operator, type OperatorOptions } from "./options.ts";
+import { ASK, type Operator, type OperatorOptions } from "./options.ts";
 import type { Refused } from "./problems.ts";
 import type { ClusterState, JoinOutcome, Planned } from "./protocol.ts";
 
@@ -22,7 +20,7 @@ export async function join(
   replaces: NodeId | null = null,
   planned: Planned = {},
 ): Promise<JoinOutcome> {
-  const { options, context, candidacy } = self;
+  const { options, candidacy } = self;
   if (known === options.member.address) return refusal("bad-address", `${known} is this node itself`);
   if (candidacy.isAsking) return refusal("busy", "this node is already asking to join a cluster");
   if (candidacy.admitting > 0) return refusal("busy", "another node is joining this one; try again");
@@ -39,7 +37,7 @@ export async function join(
     candidacy.isAsking = false;
     // While the outcome of a join is unknown, this node may belong to the other cluster. So it refuses client writes.
     if (candidacy.inDoubtWith !== null) planToAsk(self);
-    if (!isCandidate(candidacy)) context.ref<RingManagerProtocol>("ring_manager").tell("refence", {});
+    if (!candidacy.isJoining) self.ringManager.tell("refence", {});
   }
 }
 
@@ -193,13 +191,12 @@ async function ask(
   replaces: NodeId | null,
   planned: Planned,
 ): Promise<JoinOutcome> {
-  const { options, context, candidacy: { claim } } = self;
+  const { options, replicaStore, ringManager, candidacy: { claim } } = self;
   const { member, directory, others, conflicts, collection, addresses } = options;
-  const store = context.ref<ReplicaStoreProtocol>("replica_store");
   // Only an empty node can join. So if the store is empty, make it refuse client writes from here on.
-  const { holdsData } = await store.ask("fence", { raised: true, ifEmpty: true }, ASK);
+  const { holdsData } = await replicaStore.ask("fence", { raised: true, ifEmpty: true }, ASK);
   if (holdsData) {
-    const { engine } = await store.ask("describe", {}, ASK);
+    const { engine } = await replicaStore.ask("describe", {}, ASK);
     return refusal("has-data", notEmpty(member.address, counted(engine.keys, "key"), directory, known));
   }
   const candidate = {
@@ -213,8 +210,7 @@ async function ask(
     const isOpen = admitted.code === "timeout" || admitted.code === "no-agreement";
     return isOpen ? refusal(IN_DOUBT, `${known} has not answered; this node asks it again`) : admitted;
   }
-  const manager = context.ref<RingManagerProtocol>("ring_manager");
-  const installed = await manager.ask("install", { ring: admitted.ring }, ASK);
+  const installed = await ringManager.ask("install", { ring: admitted.ring }, ASK);
   if (!installed.ok) {
     const message = `${known} has admitted this node, which cannot move there: ${installed.message}`;
     return refusal(IN_DOUBT, message);

@@ -11,8 +11,7 @@ import type { NodeId } from "../objects/ids.ts";
 import { type Ballot, unchanged } from "../ring_manager/commit.ts";
 import { cancelChange, giveUp, incomingOf } from "../ring_manager/moves.ts";
 import { type Change, plan, type Violation } from "../ring_manager/plan.ts";
-import type { ProposalOutcome } from "../ring_manager/proposal.ts";
-import type { Refusal, RingManagerProtocol } from "../ring_manager/protocol.ts";
+import type { Refusal } from "../ring_manager/protocol.ts";
 import type { Motion, Ring } from "../ring_manager/ring.ts";
 import { propose } from "../ring_manager/vote.ts";
 import { ASK, type Operator } from "./options.ts";
@@ -41,8 +40,8 @@ export function refusal(code: string, message: string): Refusal {
   return { ok: false, code, message };
 }
 
-export async function currentRing({ context }: Operator): Promise<Ring> {
-  return (await context.ref<RingManagerProtocol>("ring_manager").ask("current", {}, ASK)).ring;
+export async function currentRing({ ringManager }: Operator): Promise<Ring> {
+  return (await ringManager.ask("current", {}, ASK)).ring;
 }
 
 export function memberNews({ context }: Operator) {
@@ -116,10 +115,10 @@ export async function inquire(self: Operator): Promise<void> {
   const { context } = self;
   const { clock, random } = context.environment;
   const until = clock.now() + CHANGE_MS;
-  for (let outbid: Ballot | null = null; clock.now() < until;) {
+  let outbid: Ballot | null = null;
+  while (clock.now() < until) {
     const ring = await currentRing(self);
-    const same = { ring, next: unchanged(ring), fence: false };
-    const outcome: ProposalOutcome = await propose(context, same, outbid);
+    const outcome = await propose(context, { ring, next: unchanged(ring), fence: false }, outbid);
     if (outcome.kind !== "outbid") return;
     outbid = outcome.promised;
     await sleep(clock, random.integer(REBALLOT_MS));
@@ -179,7 +178,7 @@ export async function cancel(self: Operator): Promise<ChangeOutcome> {
   const isDone = ({ change }: Ring) => change?.since !== begun.since || isCancelled(change);
   const agreed = await agree(self, isDone, (ring) => {
     const cancelled = cancelChange(ring);
-    return cancelled.ok ? { next: cancelled.next, fence: false } : refusal(cancelled.code, cancelled.message);
+    return cancelled.ok ? { next: cancelled.next, fence: false } : cancelled;
   });
   return outcomeOf(agreed);
 }
@@ -188,7 +187,7 @@ export async function cancel(self: Operator): Promise<ChangeOutcome> {
 export function wishFor({ options }: Operator, ring: Ring, change: Change, isEmpty = false): Wish {
   const planned = plan(ring, change, (member) => options.addresses.of(member));
   if (planned.ok) return { next: isEmpty ? planned.next : planned.begun, fence: isEmpty };
-  return planned.code === UNDER_WAY ? "later" : refusal(planned.code, planned.message);
+  return planned.code === UNDER_WAY ? "later" : planned;
 }
 
 export async function isAway(self: Operator, id: NodeId): Promise<boolean> {
@@ -219,7 +218,7 @@ export async function preview(self: Operator, request: PreviewRequest): Promise<
       "change continue without the member";
     return refusal(UNDER_WAY, message);
   }
-  if (!planned.ok) return refusal(planned.code, planned.message);
+  if (!planned.ok) return planned;
   const weights = await weigh(self, ring);
   const bytes = planned.moves.reduce((sum, { partition }) => sum + (weights.get(partition) ?? 0), 0);
   // For the time estimate, assume that all members have the same bandwidth limit for copying as this node.
@@ -238,9 +237,9 @@ export async function preview(self: Operator, request: PreviewRequest): Promise<
 
 /** Asks the member at `known` to preview a membership change. Refuses if this node holds data and so cannot join. */
 async function previewAt(self: Operator, known: string, request: PreviewRequest): Promise<Preview> {
-  const { options: { member, directory, others }, context } = self;
+  const { member, directory, others } = self.options;
   const ring = await currentRing(self);
-  const { partitions } = await context.ref<ReplicaStoreProtocol>("replica_store").ask("weigh", {}, ASK);
+  const { partitions } = await self.replicaStore.ask("weigh", {}, ASK);
   if (ring.members.length === 1 && partitions.length > 0) {
     return refusal("has-data", notEmpty(member.address, "data", directory, known));
   }

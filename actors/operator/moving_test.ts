@@ -11,7 +11,8 @@ Deno.test("a node that has left its cluster proposes no new ring (seed 7351602)"
   const operatorOf = (node: string) =>
     ({
       options: { node },
-      context: { environment: simulation.environment("n"), ref: () => ({ ask }) },
+      context: { environment: simulation.environment("n") },
+      ringManager: { ask },
     }) as unknown as Operator;
   const wish = () => ({ ok: false, code: "wished", message: "" }) as const;
   const codeOf = async (node: string) => {

@@ -7,8 +7,6 @@
 import type { AccessProtocol } from "../access/protocol.ts";
 import type { KeyListerProtocol } from "../listing/protocol.ts";
 import { storedKeyOf } from "../objects/stored_key.ts";
-import type { ReplicaStoreProtocol } from "../replica_store/protocol.ts";
-import type { RingManagerProtocol } from "../ring_manager/protocol.ts";
 import { LIMITS } from "../runtime/limits.ts";
 import type { ActorSpec } from "../runtime/mod.ts";
 import { cached } from "../runtime/periodic.ts";
@@ -18,7 +16,7 @@ import { Backups } from "./backups.ts";
 import { Health, LOOK_MS } from "./health.ts";
 import { askAgain, join, lookAgain, planToAsk, rejoin } from "./join.ts";
 import { cancel, currentRing, forceRemove, inquire, leave, preview } from "./moving.ts";
-import { ASK, Candidacy, isCandidate, type OperatorOptions, whyApart } from "./options.ts";
+import { ASK, Candidacy, type Operator, type OperatorOptions } from "./options.ts";
 import { Reports } from "./overview.ts";
 import type { OperatorActorProtocol } from "./protocol.ts";
 import { restoreVotes } from "./restore_votes.ts";
@@ -35,20 +33,25 @@ export function operator(options: OperatorOptions): ActorSpec<OperatorActorProto
     async start(context) {
       const backups = new Backups(options.backUp, context.environment.random);
       const candidacy = new Candidacy(options.asked.load(), options.seeds.length > 0);
-      const self = { options, context, candidacy };
+      const self: Operator = {
+        options,
+        context,
+        candidacy,
+        replicaStore: context.ref("replica_store"),
+        ringManager: context.ref("ring_manager"),
+      };
       const health = new Health(self);
       context.after(LOOK_MS, "look", {});
       if (candidacy.inDoubtWith !== null) {
-        const store = context.ref<ReplicaStoreProtocol>("replica_store");
-        await store.ask("fence", { raised: true, ifEmpty: true }, ASK);
+        await self.replicaStore.ask("fence", { raised: true, ifEmpty: true }, ASK);
         planToAsk(self);
       } else {
         // If this actor crashed during a join, the replica store may still refuse writes. Let it accept them again.
-        context.ref<RingManagerProtocol>("ring_manager").tell("refence", {});
+        self.ringManager.tell("refence", {});
       }
       options.setRefusing(
-        () => whyApart(candidacy) ?? (isCandidate(candidacy) ? "this node has not joined a cluster" : null),
-        () => whyApart(candidacy),
+        () => candidacy.whyApart() ?? (candidacy.isJoining ? "this node has not joined a cluster" : null),
+        () => candidacy.whyApart(),
       );
       const seeds = new Seeds(self);
       const reports = new Reports();

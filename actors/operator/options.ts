@@ -6,13 +6,14 @@ import type { ConflictPolicy } from "../objects/conflicts.ts";
 import type { NodeId } from "../objects/ids.ts";
 import type { Budget } from "../repair/budget.ts";
 import type { Collection } from "../replica_store/collection.ts";
+import type { ReplicaStoreProtocol } from "../replica_store/protocol.ts";
 import type { Member } from "../ring_manager/ring.ts";
 import type { ActorContext } from "../runtime/mod.ts";
-import type { AskKind, Body, Reply } from "../runtime/messages.ts";
+import type { AskKind, Body, Ref, Reply } from "../runtime/messages.ts";
 import type { ProcessFigures } from "../runtime/real/process.ts";
 import type { BackUp } from "./backups.ts";
 import type { Facts, Refused } from "./problems.ts";
-import type { Refusal } from "../ring_manager/protocol.ts";
+import type { Refusal, RingManagerProtocol } from "../ring_manager/protocol.ts";
 import type { NodeStatus, OperatorActorProtocol, OperatorProtocol } from "./protocol.ts";
 
 export interface OperatorOptions {
@@ -67,6 +68,8 @@ export interface Operator {
   readonly options: OperatorOptions;
   readonly context: ActorContext<OperatorActorProtocol>;
   readonly candidacy: Candidacy;
+  readonly replicaStore: Ref<ReplicaStoreProtocol>;
+  readonly ringManager: Ref<RingManagerProtocol>;
 }
 
 export const ASK = { timeoutMs: 5_000 };
@@ -103,6 +106,18 @@ export class Candidacy {
     this.inDoubtWith = inDoubtWith;
     this.replaces = replaces;
   }
+
+  /** Whether this node tries to join a cluster, or does not know the outcome of an attempt. */
+  get isJoining(): boolean {
+    return this.isAsking || this.inDoubtWith !== null || this.isSeeking;
+  }
+
+  /** A node that is alone, but should be in another cluster, refuses client writes. Returns the reason, or null. */
+  whyApart(): string | null {
+    if (this.misplaced !== null) return this.misplaced.message;
+    if (!this.isSeeking || this.refusal?.code !== "has-data") return null;
+    return `the cluster at ${this.refusal.by} refuses this node: ${this.refusal.message}`;
+  }
 }
 
 /** A node's rank when two new nodes ask to join each other. It decides which one founds the cluster (`seeds.ts`). */
@@ -118,15 +133,3 @@ export function goesFirst(a: Claim, b: Claim): boolean {
 
 /** Error code when two new nodes try to join each other: the receiver refuses, and will join the sender instead. */
 export const AFTER_YOU = "after-you";
-
-/** Whether this node tries to join a cluster, or does not know the outcome of an attempt. */
-export function isCandidate({ isAsking, inDoubtWith, isSeeking }: Candidacy): boolean {
-  return isAsking || inDoubtWith !== null || isSeeking;
-}
-
-/** A node that is alone, but should be in another cluster, refuses client writes. Returns the reason, or null. */
-export function whyApart({ misplaced, isSeeking, refusal }: Candidacy): string | null {
-  if (misplaced !== null) return misplaced.message;
-  if (!isSeeking || refusal?.code !== "has-data") return null;
-  return `the cluster at ${refusal.by} refuses this node: ${refusal.message}`;
-}

@@ -177,7 +177,7 @@ export class Reports {
         const { code, member, message } = problem;
         const key = member === null ? `${code} ${message}` : `${code} ${member}`;
         const same = byKind.get(key);
-        const worst = same?.severity === "failing" || same && problem.severity !== "failing" ? same : problem;
+        const worst = same === undefined ? problem : worstFirst([same, problem])[0]!;
         const forMs = Math.max(problem.forMs, same?.forMs ?? 0);
         byKind.set(key, { ...worst, forMs, by: [...same?.by ?? [], address] });
       }
@@ -189,17 +189,17 @@ export class Reports {
 function ratesBetween(before: NodeSummary, now: NodeSummary): Rates {
   const isRestarted = now.uptimeMs < before.uptimeMs;
   const seconds = Math.max(1, now.uptimeMs - (isRestarted ? 0 : before.uptimeMs)) / 1_000;
-  const rate = (count: (summary: NodeSummary) => number) => {
-    const grown = count(now) - count(before);
+  const rate = (counter: "reads" | "writes" | "failures" | "repairs" | "cpuMs") => {
+    const [old, count] = [before[counter] ?? 0, now[counter] ?? 0];
     // A counter that has become smaller has started again at 0.
-    return (isRestarted || grown < 0 ? count(now) : grown) / seconds;
+    return (isRestarted || count < old ? count : count - old) / seconds;
   };
   return {
-    reads: rate(({ reads }) => reads),
-    writes: rate(({ writes }) => writes),
-    failures: rate(({ failures }) => failures),
-    repairs: rate(({ repairs }) => repairs),
-    cpu: now.cpuMs === null ? null : rate(({ cpuMs }) => cpuMs ?? 0) / 1_000,
+    reads: rate("reads"),
+    writes: rate("writes"),
+    failures: rate("failures"),
+    repairs: rate("repairs"),
+    cpu: now.cpuMs === null ? null : rate("cpuMs") / 1_000,
   };
 }
 

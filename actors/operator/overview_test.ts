@@ -147,7 +147,7 @@ Deno.test("overview: a member that hangs does not delay the reports of the other
     reentrant: true,
     start(context) {
       const options = { node: own, quorum: { r: 2, w: 2, sloppy: true }, addresses: { of: () => "" } };
-      const self = { context, options } as unknown as Operator;
+      const self = { context, options, ringManager: context.ref("ring_manager") } as unknown as Operator;
       return { summary: () => summary(), overview: () => overview(self, new Reports()) } as never;
     },
   };

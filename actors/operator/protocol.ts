@@ -221,7 +221,7 @@ export type OperatorProtocol = {
   backupProgress: [{ number: number }, BackupProgress];
   /** The steps of a traced request at this node, as far as the node remembers them. */
   trace: [{ id: string }, readonly Span[]];
-  /** Lists keys of the cluster. A user gets only keys that he may read. */
+  /** Lists keys of the cluster. A user gets only the keys that the user may read. */
   keys: [ListRequest, Listed | Failure];
   items: [ItemsRequest, ListedItems | Failure];
   users: [Record<never, never>, AccessStatus];

@@ -17,8 +17,6 @@
  * again even if all their addresses have changed.
  */
 
-import type { ReplicaStoreProtocol } from "../replica_store/protocol.ts";
-import type { RingManagerProtocol } from "../ring_manager/protocol.ts";
 import type { Ring } from "../ring_manager/ring.ts";
 import { AskError } from "../runtime/messages.ts";
 import { errorMessage } from "../runtime/supervisor.ts";
@@ -65,12 +63,12 @@ export class Seeds {
   }
 
   #stopSeeking(): void {
-    const { context, candidacy } = this.self;
+    const { ringManager, candidacy } = this.self;
     if (!candidacy.isSeeking) return;
     candidacy.isSeeking = false;
     candidacy.refusal = null;
     this.#apartSinceMs = null;
-    context.ref<RingManagerProtocol>("ring_manager").tell("refence", {});
+    ringManager.tell("refence", {});
   }
 
   /** If a member cannot be reached, asks each seed for its own address. A seed may be a member that has moved. */
@@ -106,9 +104,8 @@ export class Seeds {
 
   /** Joins a seed's cluster or founds a new one. Returns false if neither worked; `objections` then says why. */
   async #foundOrJoin(objections: Refused[]): Promise<boolean> {
-    const { context, candidacy, options: { node, seeds, others, member } } = this.self;
-    const store = context.ref<ReplicaStoreProtocol>("replica_store");
-    const { holdsData } = await store.ask("fence", { raised: true, ifEmpty: true }, ASK);
+    const { context, candidacy, replicaStore, options: { node, seeds, others, member } } = this.self;
+    const { holdsData } = await replicaStore.ask("fence", { raised: true, ifEmpty: true }, ASK);
     const answers = await Promise.all(seeds.map((seed) => others.identify(seed).catch(errorMessage)));
     const isSelf = (index: number) => {
       const answer = answers[index]!;
@@ -119,12 +116,10 @@ export class Seeds {
     // If two new nodes try to join each other, `claim` breaks the tie. A node with data never joins, so needs no claim.
     candidacy.claim = holdsData ? null : { node, isFirst };
     let isFree = true;
-    let haveAllAnswered = true;
     for (const [index, seed] of seeds.entries()) {
       const answer = answers[index]!;
       if (isSelf(index)) continue;
       if (typeof answer === "string") {
-        haveAllAnswered = false;
         objections.push({ by: seed, code: "unreachable", message: answer });
         continue;
       }
@@ -138,6 +133,7 @@ export class Seeds {
       isFree = false;
       objections.push({ by: seed, code: outcome.code, message: outcome.message });
     }
+    const haveAllAnswered = answers.every((answer, index) => isSelf(index) || typeof answer !== "string");
     const mayFound = isFree && !candidacy.hasGivenWay && (isFirst || haveAllAnswered && !holdsData);
     if (mayFound) this.#stopSeeking();
     return mayFound;

@@ -20,7 +20,7 @@ import { sleep } from "../runtime/periodic.ts";
 import { explainAnswer, type Explanation, type ReplicaExplanation } from "./explain_answer.ts";
 import type { Health } from "./health.ts";
 import { currentRing, memberNews, movesView } from "./moving.ts";
-import { ASK, isCandidate, type Operator } from "./options.ts";
+import { ASK, type Operator } from "./options.ts";
 import { flowsOf, type NodeSummary, type Overview, type Reports } from "./overview.ts";
 import type { ClusterState, NodeStatus, OperatorActorProtocol, PartitionState } from "./protocol.ts";
 
@@ -45,15 +45,14 @@ export async function status(self: Operator, health: Health): Promise<NodeStatus
   const { condition, status: figures } = look.runtime;
   const moves = await movesView(self, ring);
   const access = options.access.describe(context.environment.clock.now());
-  const scarce = underReplicated(ring);
   const away = news.filter(({ liveness }) => liveness !== "alive").map(({ node }) => node);
   const reasons: readonly (readonly [isSo: boolean, state: string])[] = [
     [candidacy.misplaced !== null, "misplaced"],
-    [isCandidate(candidacy), "joining"],
+    [candidacy.isJoining, "joining"],
     [isFenced, "ring-changing"],
     [store.notWhole > 0, "not-whole"],
     [moves !== null, "moving"],
-    [scarce, "under-replicated"],
+    [underReplicated(ring), "under-replicated"],
   ];
   const [, state] = reasons.find(([isSo]) => isSo) ?? [true, "serving"];
   return {
@@ -67,7 +66,7 @@ export async function status(self: Operator, health: Health): Promise<NodeStatus
     epoch: ring.epoch,
     members: ring.members.length,
     alive: news.length - away.length,
-    underReplicated: scarce,
+    underReplicated: underReplicated(ring),
     moves,
     coordinator,
     store,
@@ -85,7 +84,7 @@ export async function status(self: Operator, health: Health): Promise<NodeStatus
 
 export async function summary({ options, context }: Operator, health: Health): Promise<NodeSummary> {
   const [{ coordinator, store, hints, verdict, runtime, process }, repair] = await Promise.all([
-    health.look(FRESH_MS),
+    health.look(),
     context.ref<AntiEntropyProtocol>("anti_entropy").ask("describe", {}, ASK),
   ]);
   return {
@@ -163,15 +162,14 @@ export async function ringView(self: Operator) {
 }
 
 export async function partitionsView(self: Operator) {
-  const { context } = self;
+  const { context, replicaStore } = self;
   const { epoch } = await currentRing(self);
   const health = await context.ref<AntiEntropyProtocol>("anti_entropy").ask("partitions", {}, ASK);
-  const store = context.ref<ReplicaStoreProtocol>("replica_store");
   const partitions: PartitionState[] = [];
   for (let first = 0; first < health.length; first += TREE_ITEMS) {
     const some = health.slice(first, first + TREE_ITEMS);
     const asked = { epoch, partitions: some.map(({ partition }) => partition) };
-    const { digests } = await store.ask("treeRoots", asked, ASK).catch(() => NO_DIGESTS);
+    const { digests } = await replicaStore.ask("treeRoots", asked, ASK).catch(() => NO_DIGESTS);
     partitions.push(...some.map((one, i) => {
       const root = digests[i] ?? null;
       return { ...one, keys: root && decodeDigest(root).keys, digest: root && toHex(root) };
