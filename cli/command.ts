@@ -41,6 +41,7 @@ export interface Command<F extends Flags = Flags> {
   readonly flags: F;
   /** The positional arguments, as help shows them: `PATH` is required, `[COMMAND]` is optional. Default: none. */
   readonly words?: readonly string[];
+  /** Groups of flags that cannot be used together. */
   readonly rivals?: readonly (readonly string[])[];
   /** Run the command. Returns the exit code; undefined means {@link EXIT}.done. */
   run(values: Values<F>, context: Context, words: readonly string[]): Promise<number | void> | number | void;

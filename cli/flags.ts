@@ -7,6 +7,7 @@ export interface Flag<T> {
   readonly kind: Kind<T>;
   readonly short?: string | undefined;
   readonly help: string;
+  /** The text that help shows as the default. */
   readonly shown?: string;
   /** The value if the flag is not given; null if the flag is required. */
   readonly absent: { readonly value: T } | null;

@@ -9,31 +9,29 @@ const REDRAW_EVERY_MS = 100;
 const BAR_COLUMNS = 30;
 const CLEAR_LINE = "\r\x1b[K";
 
+type Screen = Pick<Terminal, "watched" | "columns" | "err">;
+
 export class Progress {
-  readonly #terminal: Pick<Terminal, "watched" | "columns" | "err">;
-  readonly #now: () => number;
   #shownAt: number;
 
-  constructor(terminal: Pick<Terminal, "watched" | "columns" | "err">, now = () => performance.now()) {
-    this.#terminal = terminal;
-    this.#now = now;
+  constructor(readonly terminal: Screen, readonly now = () => performance.now()) {
     this.#shownAt = now();
   }
 
   /** Show the progress. `share` is the finished part of the work, from 0 to 1, and `text` describes the progress. */
   show(share: number, text: string): void {
-    const { watched, columns } = this.#terminal;
-    const now = this.#now();
+    const { watched, columns } = this.terminal;
+    const now = this.now();
     if (now - this.#shownAt < (watched ? REDRAW_EVERY_MS : LINE_EVERY_MS)) return;
     this.#shownAt = now;
     // The bar gets only the columns that the text leaves free.
     const room = Math.max(0, Math.min(BAR_COLUMNS, columns - 2 - text.length));
     const line = `${bar(share, room).padEnd(room, "·")} ${text}`.trimStart();
-    this.#terminal.err(watched ? `${CLEAR_LINE}${line.slice(0, columns - 1)}` : `${text}\n`);
+    this.terminal.err(watched ? `${CLEAR_LINE}${line.slice(0, columns - 1)}` : `${text}\n`);
   }
 
   /** Remove the bar, so that other text can be printed. */
   clear(): void {
-    if (this.#terminal.watched) this.#terminal.err(CLEAR_LINE);
+    if (this.terminal.watched) this.terminal.err(CLEAR_LINE);
   }
 }

@@ -1,3 +1,4 @@
+import { sleep } from "../actors/runtime/periodic.ts";
 import type { Span } from "../actors/runtime/tracing.ts";
 import { type Context, reasonOf } from "./command.ts";
 import { toggled } from "./flags.ts";
@@ -31,7 +32,7 @@ export async function traced<T>(
   } finally {
     const durationMs = clock.now() - beganAt;
     const own = { traceId, id, parentId: null, name, node: "this client", startMs, durationMs };
-    await new Promise<void>((resolve) => void clock.after(LATE_MS, resolve));
+    await sleep(clock, LATE_MS);
     const { spans, silent } = await spansFrom(context, client, traceId);
     const all = [{ ...own, attributes: {}, error }, ...spans];
     context.terminal.err(waterfall(paint(context.terminal.coloured), all));

@@ -24,16 +24,12 @@ function inverse(area: number): number {
   return (1 + area * (1 - EXPONENT)) ** (1 / (1 - EXPONENT));
 }
 
-/** A shortcut for rejection sampling: a sample at most this far below its rounded value is accepted untested. */
-const SURE = 2 - inverse(area(2.5) - height(2));
-
 /** Draw an integer from 0 to `count` - 1. The number 0 is the most frequent one. `random` returns numbers in [0, 1). */
 export function zipf(count: number, random: () => number): number {
   const [least, most] = [area(1.5) - 1, area(count + 0.5)];
   while (true) {
     const point = most + random() * (least - most);
-    const x = inverse(point);
-    const k = Math.min(count, Math.max(1, Math.round(x)));
-    if (k - x <= SURE || point >= area(k + 0.5) - height(k)) return k - 1;
+    const k = Math.min(count, Math.max(1, Math.round(inverse(point))));
+    if (point >= area(k + 0.5) - height(k)) return k - 1;
   }
 }

@@ -55,9 +55,7 @@ function showBackup(
 function showClusterBackup(backup: ClusterBackup, directory: string, paint: Paint): string {
   const { complete, partitions, missing, unsure, ringChanged, members } = backup;
   const saved = members.filter((member) => member.ok);
-  const rows = saved.map(({ address, directory, keys, sizeBytes }) => {
-    return [address, directory, String(keys), size(sizeBytes)];
-  });
+  const rows = saved.map((one) => [one.address, one.directory, String(one.keys), size(one.sizeBytes)]);
   const failures = members.flatMap((member) =>
     member.ok ? [] : [`${paint.red("✗")} ${member.address} was not backed up: ${member.message}`]
   );

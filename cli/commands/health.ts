@@ -1,6 +1,7 @@
 /** The command `denamo health`. Other commands also use this file's functions to describe a node's problems. */
 
-import type { Problem, Severity, Verdict } from "../../actors/operator/verdict.ts";
+import { flagsFor } from "../../actors/operator/advice.ts";
+import type { Problem, Verdict } from "../../actors/operator/verdict.ts";
 import { formatAddress } from "../../actors/runtime/address.ts";
 import { answer, command, EXIT, JSON_FLAG, WHERE } from "../command.ts";
 import { defaulted, toggled } from "../flags.ts";
@@ -30,22 +31,20 @@ export const health = command({
     ...JSON_FLAG,
   },
   async run(flags, context) {
-    const { host, port, timeout } = flags;
+    const { timeout } = flags;
+    const address = formatAddress(flags);
     const ask = async () => {
       await using client = await connectTo(flags, context);
       return await client.admin("health", {}, { timeoutMs: timeout });
     };
-    const verdict = await within(timeout, formatAddress(flags), ask());
+    const verdict = await within(timeout, address, ask());
     if (typeof verdict === "string") {
       if (flags.json) answer(context, { severity: "failing", problems: [], error: verdict });
       else context.terminal.out(`failing: ${verdict}\n`);
       return EXIT.connect;
     }
     if (flags.json) answer(context, verdict);
-    else {
-      const more = `denamo status${host === "127.0.0.1" ? "" : ` --host ${host}`} -p ${port}`;
-      context.terminal.out(verdictLine(verdict, more) + "\n");
-    }
+    else context.terminal.out(verdictLine(verdict, `denamo status ${flagsFor(address)}`) + "\n");
     return flags.strict && verdict.severity === "degraded" ? EXIT.failed : exitCodeOf(verdict);
   },
 });
@@ -69,9 +68,8 @@ export function exitCodeOf({ severity }: Verdict): number {
 }
 
 /** Describe all problems, and the commands that help. Long commands are split into lines that a shell accepts. */
-export function showVerdict({ severity, problems }: Verdict, paint: Paint, columns = Infinity): string {
-  const colour = colourOf(severity, paint);
-  if (problems.length === 0) return colour("● healthy") + "\n";
+export function showVerdict({ problems }: Verdict, paint: Paint, columns = Infinity): string {
+  if (problems.length === 0) return paint.green("● healthy") + "\n";
   const shown = new Set<string>();
   const lines = problems.flatMap((problem) => {
     const { help, severity } = problem;
@@ -79,7 +77,7 @@ export function showVerdict({ severity, problems }: Verdict, paint: Paint, colum
     // Two problems may need the same command. Show it only once.
     const fresh = help.filter(({ command }) => !shown.has(command) && shown.add(command));
     return [
-      first!.replace(`● ${severity}`, colourOf(severity, paint)),
+      first!.replace(`● ${severity}`, severity === "degraded" ? paint.yellow : paint.red),
       ...more.map((line) => `  ${line}`),
       ...fresh.flatMap(({ purpose, command }) => {
         const line = `    ${paint.dim(`${purpose}:`)} ${typed(command)}`;
@@ -103,8 +101,4 @@ function verdictLine({ severity, problems }: Verdict, more: string): string {
 
 function inWords({ message, forMs }: Problem): string {
   return forMs < 1000 ? message : `${message}, for ${duration(forMs)}`;
-}
-
-function colourOf(severity: Severity, paint: Paint): (text: string) => string {
-  return severity === "healthy" ? paint.green : severity === "degraded" ? paint.yellow : paint.red;
 }

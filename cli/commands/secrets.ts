@@ -2,7 +2,6 @@ import type { Signed } from "../certificates.ts";
 import { command, CommandError, EXIT } from "../command.ts";
 import { defaulted } from "../flags.ts";
 import * as kind from "../kinds.ts";
-import type { Terminal } from "../terminal.ts";
 
 const SECRET_BYTES = 32;
 
@@ -11,7 +10,7 @@ export const secretNew = command({
   summary: "Make the secret that lets the nodes of a cluster run on several machines",
   details:
     "Writes a new file that only you can read. Copy it to every machine of the cluster, and start each node\n" +
-    "with --secret-path FILE. Other commands read it from DENAMO_SECRET_PATH. With the secret one can do everything.",
+    "with --secret-path FILE. Other commands read it from DENAMO_SECRET_PATH. The secret gives every right.",
   examples: ["secret new cluster.secret"],
   words: ["FILE"],
   flags: {},
@@ -48,30 +47,22 @@ export const certificateNew = command({
     }
     const { join } = await import("node:path");
     const at = (file: string) => join(directory, file);
-    const { signedBy } = await import("../certificates.ts");
+    const { newAuthority, signedBy } = await import("../certificates.ts");
+    const write = (name: string, { key, certificate }: Signed) => {
+      terminal.writeSecret(at(`${name}.key`), key);
+      terminal.writeSecret(at(`${name}.pem`), certificate);
+    };
     try {
-      const authority = await authorityIn(terminal, at);
-      write(terminal, at, name, await signedBy(authority, hosts, days));
+      const isNew = !terminal.hasFile(at("authority.pem"));
+      const authority = isNew ? await newAuthority() : {
+        certificate: terminal.readFile(at("authority.pem")),
+        key: terminal.readSecret(at("authority.key")),
+      };
+      if (isNew) write("authority", authority);
+      write(name, await signedBy(authority, hosts, days));
     } catch (error) {
       throw new CommandError(error);
     }
     terminal.out(`wrote ${at(`${name}.pem`)} and ${at(`${name}.key`)}, valid for ${days} days\n`);
   },
 });
-
-/** Read the files of the certificate authority in the directory. If there are none, create a new authority. */
-async function authorityIn(terminal: Terminal, at: (file: string) => string): Promise<Signed> {
-  const path = at("authority.pem");
-  if (terminal.hasFile(path)) {
-    return { certificate: terminal.readFile(path), key: terminal.readSecret(at("authority.key")) };
-  }
-  const { newAuthority } = await import("../certificates.ts");
-  const authority = await newAuthority();
-  write(terminal, at, "authority", authority);
-  return authority;
-}
-
-function write(terminal: Terminal, at: (file: string) => string, name: string, signed: Signed): void {
-  terminal.writeSecret(at(`${name}.key`), signed.key);
-  terminal.writeSecret(at(`${name}.pem`), signed.certificate);
-}

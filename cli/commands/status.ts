@@ -51,6 +51,7 @@ function facts(status: NodeStatus, paint: Paint): [name: string, text: string][]
   const alarm = (count: number, text: string) => count > 0 ? "  " + paint.red(text) : "";
   const failures = Object.entries(coordinator.failures).filter(([, count]) => count > 0)
     .map(([code, count]) => `${count} ${code}`).join(", ");
+  const keys = `${engine.engine === "lsm" ? "at most " : ""}${counted(engine.keys, "key")}`;
   const rows: [name: string, text: string][] = [
     [
       "requests",
@@ -61,9 +62,7 @@ function facts(status: NodeStatus, paint: Paint): [name: string, text: string][]
     ["failures", failures === "" ? "none" : paint.yellow(failures)],
     [
       "store",
-      `${engine.engine}, ${engine.engine === "lsm" ? "at most " : ""}${counted(engine.keys, "key")}, ${
-        size(engine.liveBytes)
-      } live` +
+      `${engine.engine}, ${keys}, ${size(engine.liveBytes)} live` +
       (engine.refusing === null ? "" : "  " + paint.red(engine.refusing)) +
       alarm(store.suspects, `${counted(store.suspects, "partition")} to be fetched again`) +
       alarm(store.notWhole, `${counted(store.notWhole, "partition")} incomplete`) +

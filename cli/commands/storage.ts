@@ -55,7 +55,7 @@ export const storageVerify = command({
     "  rebuilt    nothing is lost: the node can make the file again",
   examples: ["storage verify ./denamo-data/3001", "storage verify ./denamo-data/3001 --json"],
   words: ["PATH"],
-  flags: { ...JSON_FLAG },
+  flags: JSON_FLAG,
   async run(flags, context, [path]) {
     const { verifyDirectory } = await import("../../actors/node/offline/inspect.ts");
     const verification = await onFiles("verifying", context, path!, verifyDirectory);
@@ -77,7 +77,7 @@ export const storageStats = command({
   details: "Changes nothing. The node must not run: for a running node use denamo status.",
   examples: ["storage stats ./denamo-data/3001"],
   words: ["PATH"],
-  flags: { ...JSON_FLAG },
+  flags: JSON_FLAG,
   async run(flags, context, [path]) {
     const { describeDirectory } = await import("../../actors/node/offline/inspect.ts");
     const summary = await onFiles("reading", context, path!, describeDirectory);
@@ -116,7 +116,7 @@ export const storageCompact = command({
     "removes damaged data, and the node fetches it from the other members after its next start.",
   examples: ["storage compact ./denamo-data/3001"],
   words: ["PATH"],
-  flags: { ...JSON_FLAG },
+  flags: JSON_FLAG,
   async run(flags, context, [path]) {
     const { compactDirectory } = await import("../../actors/node/offline/inspect.ts");
     const done = await onFiles("compacting", context, path!, compactDirectory);

@@ -180,8 +180,9 @@ async function importLine(client: NodeClient, clock: Clock, [number, text]: read
   }
   const { key, item } = line;
   const nowMs = clock.wall();
-  const [first, ...others] = line.values.filter(({ expiresMs }) => expiresMs === null || expiresMs > nowMs);
-  const expired = line.values.length - others.length - (first === undefined ? 0 : 1);
+  const live = line.values.filter(({ expiresMs }) => expiresMs === null || expiresMs > nowMs);
+  const expired = line.values.length - live.length;
+  const [first, ...others] = live;
   if (first === undefined) return { key, values: 0, expired };
   const terms = ({ expiresMs, contentType }: typeof first) => ({
     ...(expiresMs !== null && { expiresAtMs: expiresMs }),
@@ -193,7 +194,7 @@ async function importLine(client: NodeClient, clock: Clock, [number, text]: read
     await target.set(name, first.value, terms(first));
     for (const other of others) await target.put(name, other.value, terms(other));
   });
-  return { key, values: 1 + others.length, expired };
+  return { key, values: live.length, expired };
 }
 
 /** Repeat a request while it fails with a temporary error. */

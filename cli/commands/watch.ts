@@ -1,4 +1,5 @@
 import { formatAddress } from "../../actors/runtime/address.ts";
+import { sleep } from "../../actors/runtime/periodic.ts";
 import { command, WHERE } from "../command.ts";
 import { connectTo } from "../node_client.ts";
 import { Lines, Window } from "../watch/displays.ts";
@@ -33,8 +34,7 @@ export const watch = command({
         const look = await Promise.race([observer.look(), quit]);
         if (look === "quit") break;
         display.show(look);
-        const pause = new Promise<void>((resolve) => void clock.after(nextAt - clock.now(), resolve));
-        if (await Promise.race([pause, quit]) === "quit") break;
+        if (await Promise.race([sleep(clock, nextAt - clock.now()), quit]) === "quit") break;
       }
     } finally {
       terminal.giveWindow();

@@ -87,10 +87,10 @@ export class Observer {
       if (bug !== undefined) throw bug;
       return null;
     });
-    for (const one of clients) {
-      const close = async () => (await one) === first?.client || await (await one)[Symbol.asyncDispose]();
-      close().catch(() => {}); // there may be no connection
-    }
+    void Promise.allSettled(clients.map(async (connecting) => { // a connection may have failed
+      const client = await connecting;
+      if (client !== first?.client) await client[Symbol.asyncDispose]();
+    }));
     this.#client = first && first.client;
     return first && first.overview;
   }
