@@ -7,9 +7,8 @@
  */
 
 import { NetworkError } from "../../actors/runtime/environment.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
-import { parseAddress } from "../../actors/runtime/address.ts";
 import { Channel, reasonOf } from "../wire/channel.ts";
+import { connectTo } from "../wire/greet.ts";
 import type { Calls } from "./calls.ts";
 import type { ClientSettings } from "./client_core.ts";
 import { type ClientFailure, definitely } from "./errors.ts";
@@ -44,6 +43,7 @@ export class Links {
   /** Whether the client is looking for more nodes. */
   isSearching = false;
   #searchedAt = -Infinity;
+  /** How many searches in a row have found no new node. */
   #fruitless = 0;
   /** A random factor for the pause between searches, so that not all clients search at the same moment. */
   #haste = 1;
@@ -175,11 +175,9 @@ export class Links {
 
   async #try(address: string): Promise<void> {
     const { clock, network } = this.settings.environment;
-    const endpoint = parseAddress(address);
-    if (!endpoint) throw new NetworkError("failed", `${address} is not host:port`);
     this.#trying.set(address, null);
     try {
-      const channel = new Channel(await network.connect(endpoint, LIMITS.dialMs), clock);
+      const channel = new Channel(await connectTo(network, address), clock);
       this.#trying.set(address, channel);
       if (this.isClosed) channel.close(CLOSED);
       this.#adopt(await Link.over(channel, address, this.settings.core));
@@ -204,20 +202,19 @@ export class Links {
     // Many clients may be configured with the same first address. To spread them over the cluster, a client keeps its
     // first connection only with the probability `MOST_LINKS` / number of candidate nodes.
     const equals = this.#near.has(node.address) ? this.#near.size : this.#known.length;
-    const isChosen = this.open.length > 0 || random.next() * equals < MOST_LINKS;
-    link.isTemporary = !isChosen;
+    link.isTemporary = this.open.length === 0 && random.next() * equals >= MOST_LINKS;
     this.open.push(link);
     this.#whyNone = null;
     void channel.run((frame) => this.#onFrame(link, frame)).then(() => this.#onClosed(link));
     const used = this.open.filter(({ isRetired }) => !isRetired);
     if (used.length > MOST_LINKS) {
-      this.retire(used.sort((a, b) => this.#worthOf(a) - this.#worthOf(b)).at(-1)!);
+      this.retire(used.sort((a, b) => this.#rankOf(a) - this.#rankOf(b)).at(-1)!);
     }
     this.calls.onChange();
   }
 
   /** Rank a connection: higher is worse. If the client has too many connections, it closes the worst one. */
-  #worthOf(link: Link): number {
+  #rankOf(link: Link): number {
     return this.calls.fitnessOf(link) + (link.isTemporary ? 0.5 : 0);
   }
 

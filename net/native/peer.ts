@@ -6,11 +6,9 @@ import type { ActorContext } from "../../actors/runtime/actor.ts";
 import { type Connection, NetworkError, type Timer } from "../../actors/runtime/environment.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import type { Envelope, Protocol } from "../../actors/runtime/messages.ts";
-import { parseAddress } from "../../actors/runtime/address.ts";
 import { Channel, reasonOf } from "../wire/channel.ts";
 import type { EnvelopeCodec } from "../wire/codec.ts";
-import type { Frame } from "../wire/frame.ts";
-import { greet, HandshakeRefused } from "../wire/greet.ts";
+import { connectTo, greet, HandshakeRefused } from "../wire/greet.ts";
 import { validatePeer } from "../wire/handshake.ts";
 import { PING, PONG } from "../wire/messages/handshake.ts";
 import { readMessage } from "../wire/messages/message.ts";
@@ -19,11 +17,6 @@ export interface PeerStatus {
   readonly node: NodeId;
   /** Whether a connection is open, and the member was alive a short time ago. */
   readonly connected: boolean;
-  readonly queuedBytes: number;
-  /** The number of messages that were accepted for sending since the actor started. */
-  readonly sent: number;
-  /** The number of messages that were dropped, because there was no connection or too much data was waiting. */
-  readonly lost: number;
 }
 
 /** What happened to the connection to a member. `refused`: one side has refused the handshake. */
@@ -38,7 +31,7 @@ export interface PeerOptions {
    * Called when a connection opens, breaks or is refused. `forgotten` is set if the peer refused this node because this
    * node's data directory has no record of an earlier start that the peer saw.
    */
-  readonly onPeer?: (node: NodeId, event: PeerEvent, code?: string, forgotten?: ProcessStart | null) => void;
+  readonly onPeer: (node: NodeId, event: PeerEvent, code?: string, forgotten?: ProcessStart | null) => void;
 }
 
 /** Keeps a connection to one member, even if the member restarts or moves to another address. */
@@ -61,8 +54,6 @@ export class Peer {
   #closed = false;
   /** Whether an incoming connection from the member arrived during this node's own attempt to connect to the member. */
   #wasHeard = false;
-  #sent = 0;
-  #lost = 0;
 
   constructor(
     readonly node: NodeId,
@@ -72,23 +63,18 @@ export class Peer {
     readonly codec: EnvelopeCodec,
   ) {}
 
+  /** Send a message, or keep it until the connection is open. Returns false if the message is dropped. */
   send(envelope: Envelope): boolean {
-    const taken = this.#channel ? this.#sendNow(this.#channel, envelope) : this.#sendEarly(envelope);
-    if (taken) this.#sent++;
-    else this.#lost++;
-    return taken;
+    if (this.#channel) return this.#sendNow(this.#channel, envelope);
+    if (!this.#early || this.#early.length >= LIMITS.requestsInFlight) return false;
+    this.#early.push(envelope);
+    return true;
   }
 
   #sendNow(channel: Channel, envelope: Envelope): boolean {
     if (channel.queuedBytes >= LIMITS.peerOutputBytes || channel.closed !== null) return false;
     if (!this.codec.encode(channel.writer, envelope)) return false;
     channel.flush();
-    return true;
-  }
-
-  #sendEarly(envelope: Envelope): boolean {
-    if (!this.#early || this.#early.length >= LIMITS.requestsInFlight) return false;
-    this.#early.push(envelope);
     return true;
   }
 
@@ -129,10 +115,8 @@ export class Peer {
   }
 
   status(): PeerStatus {
-    const queuedBytes = this.#channel?.queuedBytes ?? 0;
-    const { node } = this;
     const connected = this.#channel !== null && this.#silentMs(this.#channel) <= LIMITS.peerMuteMs;
-    return { node, connected, queuedBytes, sent: this.#sent, lost: this.#lost };
+    return { node: this.node, connected };
   }
 
   #silentMs(channel: Channel): number {
@@ -165,9 +149,7 @@ export class Peer {
     const { node, address } = this;
     let connection: Connection | null = null;
     try {
-      const endpoint = parseAddress(address);
-      if (!endpoint) throw new NetworkError("failed", `${address} is not host:port`);
-      connection = await network.connect(endpoint, LIMITS.dialMs);
+      connection = await connectTo(network, address);
       const channel = this.#shaking = new Channel(connection, clock);
       if (this.#closed) return;
       if (this.locate() !== address) throw new NetworkError("closed", "the member now has another address");
@@ -175,7 +157,8 @@ export class Peer {
       if (channel.closed !== null) throw new NetworkError("closed", channel.closed);
       this.#onConnected(channel);
       log.info("connected to peer", { peer: node, address });
-      const reason = await channel.run(onFrame);
+      // The member sends only pongs on a connection that this node has opened.
+      const reason = await channel.run((frame) => readMessage(PONG, frame));
       this.#channel = null;
       if (!this.#closed) log.info("connection to peer lost", { peer: node, address, reason });
       this.#onLost("lost");
@@ -218,27 +201,18 @@ export class Peer {
     const early = this.#early ?? [];
     this.#early = null;
     const now = this.context.environment.clock.now();
-    const isSent = (envelope: Envelope) => deadlineOf(envelope) > now && this.#sendNow(channel, envelope);
-    this.#lose(early.filter((envelope) => !isSent(envelope)).length);
-    this.options.onPeer?.(this.node, "connected");
+    for (const envelope of early) if (deadlineOf(envelope) > now) this.#sendNow(channel, envelope);
+    this.options.onPeer(this.node, "connected");
   }
 
   #onLost(event: PeerEvent, code?: string, forgotten?: ProcessStart | null): void {
-    this.#lose(this.#early?.length ?? 0);
     this.#early = null;
     if (this.#closed || this.#parting) return;
     const isRefused = event === "refused" && !this.#wasHeard;
     this.#wasHeard = false;
-    this.#wait(
-      isRefused ? LIMITS.redialMaxMs : Math.min(LIMITS.redialMaxMs, LIMITS.redialMinMs * 2 ** this.#failures),
-    );
-    this.options.onPeer?.(this.node, event, code, forgotten);
-  }
-
-  /** Count messages as lost instead of sent, because they were dropped while they waited for a connection. */
-  #lose(count: number): void {
-    this.#lost += count;
-    this.#sent -= count;
+    const backoffMs = Math.min(LIMITS.redialMaxMs, LIMITS.redialMinMs * 2 ** this.#failures);
+    this.#wait(isRefused ? LIMITS.redialMaxMs : backoffMs);
+    this.options.onPeer(this.node, event, code, forgotten);
   }
 
   /** Connect again after a random time between `longestMs / 2` and `longestMs`. */
@@ -251,9 +225,4 @@ export class Peer {
 
 function deadlineOf({ body, deadline }: Envelope): number {
   return (body as { readonly deadline?: number } | null)?.deadline ?? deadline ?? Infinity;
-}
-
-/** Handle a frame on a connection that this node has opened. The other side sends only pongs on such a connection. */
-function onFrame(frame: Frame): void {
-  readMessage(PONG, frame);
 }

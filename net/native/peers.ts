@@ -43,7 +43,7 @@ export interface PeersOptions extends PeerOptions {
   /** Called at every start of the actor, with the transport that the actor system uses from now on. */
   readonly setTransport: (transport: Transport) => void;
   /** Returns the ring. Called only when the actor starts: later changes arrive as `ring` messages. */
-  readonly currentRing?: () => Ring | Promise<Ring>;
+  readonly currentRing: () => Ring;
   /** Returns the current address of a member. Default: its address in the ring. */
   readonly addressOf?: (member: Member) => string;
 }
@@ -51,9 +51,9 @@ export interface PeersOptions extends PeerOptions {
 export function peers(options: PeersOptions): ActorSpec<PeersProtocol> {
   return {
     name: "peers",
-    async start(context) {
+    start(context) {
       const all = new Peers(context, options);
-      if (options.currentRing) all.learn(await options.currentRing());
+      all.learn(options.currentRing());
       options.setTransport(all);
       context.onStop(() => all.close());
       return {
@@ -70,6 +70,7 @@ class Peers implements Transport {
   readonly #codec: EnvelopeCodec;
   readonly #members = new Map<NodeId, Member>();
   readonly #peers = new Map<NodeId, Peer>();
+  /** The member that is gone for good, and that the current membership change removes. Null if there is none. */
   #replaced: NodeId | null = null;
 
   constructor(readonly context: ActorContext<PeersProtocol>, readonly options: PeersOptions) {

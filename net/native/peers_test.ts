@@ -198,10 +198,10 @@ Deno.test("messages wait for the first connection, and are reported as lost if i
   await simulation.runFor(10);
   assertEquals(a!.events.map(([node, event]) => [node, event]), [[idOf(2), "lost"]]);
   const [status] = await statusOf(simulation, a!);
-  assertEquals([status!.connected, status!.sent, status!.lost], [false, 0, 3]);
+  assertEquals(status!.connected, false);
 });
 
-Deno.test("output that waits for a peer is limited: further messages are refused and counted", async () => {
+Deno.test("output that waits for a peer is limited: further messages are refused", async () => {
   const simulation = new Simulation({ seed: 1 });
   const { nodes: [a, b] } = await cluster(2, simulation);
   a!.send(2, "replica_store", "read", { ...place, key, ticket: 1, from: "" });
@@ -213,8 +213,6 @@ Deno.test("output that waits for a peer is limited: further messages are refused
     taken++;
   }
   assertEquals(taken, Math.ceil(LIMITS.peerOutputBytes / object.length));
-  const [status] = await statusOf(simulation, a!);
-  assertEquals(status!.lost, 1);
   simulation.resumeNode("n2");
   await simulation.runFor(1000);
   assertEquals(b!.heard("replica_store.write").length, taken);

@@ -1,6 +1,11 @@
 /** The connecting side of the handshake. The connecting side is either another node (a peer) or a client. */
 
-import { type Environment, NetworkError } from "../../actors/runtime/environment.ts";
+import {
+  type Connection,
+  type Environment,
+  type Network,
+  NetworkError,
+} from "../../actors/runtime/environment.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import { parseAddress } from "../../actors/runtime/address.ts";
 import { Channel } from "./channel.ts";
@@ -23,6 +28,13 @@ export class HandshakeRefused extends WireError {
   constructor(readonly refusal: string, message: string, readonly forgotten: ProcessStart | null = null) {
     super("refused", `${refusal}: ${message}`);
   }
+}
+
+/** Open a connection to `address` (`host:port`). Throws or rejects with a `NetworkError`. */
+export function connectTo(network: Network, address: string): Promise<Connection> {
+  const endpoint = parseAddress(address);
+  if (endpoint === null) throw new NetworkError("failed", `${address} is not host:port`);
+  return network.connect(endpoint, LIMITS.dialMs);
 }
 
 /**
@@ -65,9 +77,7 @@ export async function identify(
   { network, clock }: Pick<Environment, "clock" | "network">,
   address: string,
 ): Promise<Facts> {
-  const endpoint = parseAddress(address);
-  if (endpoint === null) throw new NetworkError("failed", `${address} is not host:port`);
-  const channel = new Channel(await network.connect(endpoint, LIMITS.dialMs), clock);
+  const channel = new Channel(await connectTo(network, address), clock);
   try {
     const facts = await greet(channel, null);
     if (parseAddress(facts.address) !== null) return facts;
