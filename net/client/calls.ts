@@ -21,7 +21,7 @@ import { LIMITS } from "../../actors/runtime/limits.ts";
 import { Mailbox } from "../../actors/runtime/mailbox.ts";
 import { NumberMap } from "../../actors/runtime/number_map.ts";
 import type { ClientCore, ClientSettings } from "./client_core.ts";
-import { type ClientFailure, definitely } from "./errors.ts";
+import { type ClientFailure, definitely, type Done } from "./errors.ts";
 import { Hedges } from "./hedges.ts";
 import { BEAT_MS, FITNESS, type Link } from "./link.ts";
 import { Links } from "./links.ts";
@@ -85,13 +85,13 @@ export class Calls {
   }
 
   /** Send a call now, or as soon as there is a node for it. Returns the number of the call. */
-  submit<T extends { readonly ok: true }>(call: Call<T>): number {
+  submit<T extends { readonly ok: true }>(call: Call<T>, deadline: number, done: Done<T>): number {
     const number = ++this.#last;
-    if (this.#links.isClosed) call.done(definitely("closed", "the client is closed"));
+    if (this.#links.isClosed) done(definitely("closed", "the client is closed"));
     else if (this.#pending.size >= LIMITS.requestsInFlight) {
-      call.done(definitely("overloaded", `this client has ${LIMITS.requestsInFlight} calls under way`));
+      done(definitely("overloaded", `this client has ${LIMITS.requestsInFlight} calls under way`));
     } else {
-      const pending = new Pending(number, call as unknown as Pending["call"]);
+      const pending = new Pending(number, call, deadline, done as Pending["done"]);
       this.#pending.set(number, pending);
       if (this.#beat === null) this.#startBeat();
       this.#place(pending);
@@ -173,10 +173,10 @@ export class Calls {
   }
 
   #send(link: Link, pending: Pending): void {
-    const { number, call, awaited } = pending;
+    const { number, call, deadline, awaited } = pending;
     if (awaited.length > 0) pending.inDoubt = true;
     const now = this.#clock.now();
-    const header = { number, remainingMs: remaining(call.deadline, now) };
+    const header = { number, remainingMs: remaining(deadline, now) };
     if (call.send(link.channel, header, pending.inDoubt)) {
       awaited.push(link);
       link.inFlight++;
@@ -282,9 +282,9 @@ export class Calls {
    * `set` could then overwrite that value.
    */
   #fail(pending: Pending, failure: ClientFailure): void {
-    const { call, awaited, isLoose } = pending;
+    const { call, deadline, awaited, isLoose } = pending;
     const isOpen = awaited.length > 0 || isLoose;
-    if (call.kind === "set" && isOpen && !this.#core.isOverdue(call.deadline, isOpen, this.#clock.now())) {
+    if (call.kind === "set" && isOpen && !this.#core.isOverdue(deadline, isOpen, this.#clock.now())) {
       pending.failure = failure;
     } else this.#end(pending, failure);
   }
@@ -299,7 +299,7 @@ export class Calls {
   #finish(pending: Pending, outcome: { readonly ok: true } | ClientFailure): void {
     this.#pending.delete(pending.number);
     for (const link of pending.awaited) link.inFlight--;
-    pending.call.done(outcome);
+    pending.done(outcome);
   }
 
   // --- the regular check of all calls ------------------------------------------------------------------------
@@ -326,10 +326,9 @@ export class Calls {
     for (const pending of this.#pending.values()) this.#look(pending, now);
     if (now >= this.#askForRingAt) {
       this.#askForRingAt = now + RING_MS;
-      const ask = adminCall("ring", {}, (answer) => {
+      this.submit(adminCall("ring", {}), now + LIMITS.defaultDeadlineMs, (answer) => {
         if (answer.ok) this.#ownersOf = ownersIn(answer.reply as RingView);
       });
-      this.submit({ ...ask, deadline: now + LIMITS.defaultDeadlineMs });
     }
     this.#links.closeRetired();
     this.#links.search(this.#links.open.length === 0);
@@ -339,11 +338,9 @@ export class Calls {
 
   /** Fail a call that is past its deadline. Also ask another node if the call's node is silent, or a read is slow. */
   #look(pending: Pending, now: number): void {
-    const { call, awaited, failure } = pending;
+    const { call, deadline, awaited, failure } = pending;
     const isSent = awaited.length > 0;
-    if (this.#core.isOverdue(call.deadline, isSent || pending.isLoose, now)) {
-      return this.#giveUp(pending, now);
-    }
+    if (this.#core.isOverdue(deadline, isSent || pending.isLoose, now)) return this.#giveUp(pending, now);
     if (!isSent || call.kind === "once" || failure !== null) return;
     const isSilent = !this.#isHopeful(pending);
     const isSlow = call.kind === "read" && awaited.length === 1 && now - pending.sentAt > this.#hedges.slowMs;

@@ -7,7 +7,7 @@ import { RealNetwork } from "../../actors/runtime/real/network.ts";
 import { RealRandom } from "../../actors/runtime/real/random.ts";
 import { Calls } from "./calls.ts";
 import { CLIENT_CORE, type ClientSettings } from "./client_core.ts";
-import { DenamoError, type Outcome, resultOf } from "./errors.ts";
+import { DenamoError, type Done, resultOf } from "./errors.ts";
 import { GetResult, type Written, written } from "./found.ts";
 import {
   type Bytes,
@@ -24,8 +24,7 @@ import {
 } from "./client_options.ts";
 import { type ItemType, storedKeyOf } from "../../actors/objects/stored_key.ts";
 import { Items } from "./items.ts";
-import { type Done, Requests, type WriteOptions } from "./requests.ts";
-import type { Answered } from "./pending.ts";
+import { Requests, type WriteOptions } from "./requests.ts";
 import { type Merge, Verbs } from "./verbs.ts";
 import { secured } from "../wire/secured.ts";
 
@@ -186,7 +185,7 @@ export class Client implements AsyncDisposable {
   /** Resolve when the node at {@link Client.address} answers. */
   async ping(options: CallOptions = {}): Promise<void> {
     checkOptions("ping", options);
-    resultOf(await new Promise<Outcome<{ readonly ok: true }>>((done) => this.#requests.ping(options, done)));
+    resultOf(await this.#requests.ping(options));
   }
 
   /** Send an administrative question or command to the node at {@link Client.address}. The reply is not validated. */
@@ -196,10 +195,7 @@ export class Client implements AsyncDisposable {
     options: CallOptions = {},
   ): Promise<Reply<OperatorProtocol, K>> {
     checkOptions("admin", options);
-    const outcome = await new Promise<Outcome<Answered>>((done) =>
-      this.#requests.admin(kind, body, options, done)
-    );
-    return resultOf(outcome).reply as Reply<OperatorProtocol, K>;
+    return resultOf(await this.#requests.admin(kind, body, options)).reply as Reply<OperatorProtocol, K>;
   }
 
   /** Close all connections. Calls that are under way reject with code `closed`. */

@@ -21,6 +21,9 @@ export type ClientFailure = Omit<Failure, "code"> & { readonly code: ClientError
 
 export type Outcome<T> = T | ClientFailure;
 
+/** Takes the outcome of a request; called exactly once. */
+export type Done<T> = (outcome: Outcome<T>) => void;
+
 /** The error with which a failed call rejects. */
 export class DenamoError extends Error {
   /** Always `DenamoError`. */

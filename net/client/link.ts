@@ -9,8 +9,8 @@ import type { Window } from "../wire/window.ts";
 
 /** How often the client checks for slow calls and silent nodes, while calls are under way. */
 export const BEAT_MS = 20;
-/** The client closes a connection if the node owes an answer, but stays silent for this many checks (3 s). */
-const GIVE_UP_BEATS = 3_000 / BEAT_MS;
+/** The client closes a connection if the node owes an answer, but stays silent for this long. */
+const GIVE_UP_MS = 3_000;
 
 /** After this many slow or failed calls in a row, the client avoids a node for a while. */
 const MOST_FAULTS = 3;
@@ -105,9 +105,7 @@ export class Link {
     }
     this.#quietBeats++;
     if (this.#quietBeats === pingBeats) this.channel.send(PING, { number: 0 }, null);
-    if (this.#quietBeats >= GIVE_UP_BEATS) {
-      this.channel.close(`silent for ${Math.round(GIVE_UP_BEATS * BEAT_MS)} ms`);
-    }
+    if (this.#quietBeats * BEAT_MS >= GIVE_UP_MS) this.channel.close(`silent for ${GIVE_UP_MS} ms`);
   }
 
   /** Record that the node was too slow or failed to serve a call. `afterMs`: how long it took to refuse the call. */

@@ -5,7 +5,7 @@ import type { Frame } from "../wire/frame.ts";
 import { ADMIN_REQUESTS } from "../wire/messages/admin.ts";
 import { ADMIN, ADMIN_REPLY, type AdminReply } from "../wire/messages/control.ts";
 import { type Header, readMessage } from "../wire/messages/message.ts";
-import type { ClientFailure } from "./errors.ts";
+import type { ClientFailure, Done } from "./errors.ts";
 import type { Link } from "./link.ts";
 
 /**
@@ -20,15 +20,12 @@ type CallKind = "read" | "write" | "set" | "once";
 
 /** A request of the client: how it is sent, and how its answer is read. */
 export interface Call<T extends { readonly ok: true }> {
-  /** When the call ends at the latest, on the client's clock. */
-  readonly deadline: number;
   /** The key of the request; null if it has none. The client prefers to send the request to a replica of this key. */
   readonly key: Uint8Array | null;
   readonly kind: CallKind;
   /** Send the call. Returns false if it is too large or the channel is closed. `again` marks a possible duplicate. */
   send(channel: Channel, header: Header, again: boolean): boolean;
   read(frame: Frame): T | ClientFailure;
-  done(outcome: T | ClientFailure): void;
 }
 
 /** A failure with which a node answered a call. */
@@ -56,6 +53,9 @@ export class Pending {
     /** The id of the call. The client uses the same id for every node to which it sends the call. */
     readonly number: number,
     readonly call: Call<{ readonly ok: true }>,
+    /** When the call ends at the latest, on the client's clock. */
+    readonly deadline: number,
+    readonly done: Done<{ readonly ok: true }>,
   ) {}
 
   /** Whether the call was already sent to the node of `link`: its answer is outstanding, or was a failure. */
@@ -74,17 +74,13 @@ export class Pending {
 }
 
 /** The reply of the actor `operator` to a request that has succeeded. */
-export type Answered = Extract<AdminReply, { readonly ok: true }>;
+type Answered = Extract<AdminReply, { readonly ok: true }>;
 
 /** If a request to the actor `operator` fails with one of these codes, it has certainly changed nothing. */
 const NOT_DONE: readonly ClientFailure["code"][] = ["bad-request", "forbidden", "dead", "overloaded"];
 
-/** Make a request to the actor `operator` of a node. The caller adds the deadline. */
-export function adminCall(
-  kind: AskKind<OperatorProtocol>,
-  body: unknown,
-  done: (outcome: Answered | ClientFailure) => void,
-): Omit<Call<Answered>, "deadline"> {
+/** Make a request to the actor `operator` of a node. */
+export function adminCall(kind: AskKind<OperatorProtocol>, body: unknown): Call<Answered> {
   const isChange = ADMIN_REQUESTS[kind].isChange === true;
   return {
     kind: isChange ? "once" : "read",
@@ -94,6 +90,5 @@ export function adminCall(
       const answer = readMessage(ADMIN_REPLY, frame);
       return answer.ok ? answer : { ...answer, definite: !isChange || NOT_DONE.includes(answer.code) };
     },
-    done,
   };
 }

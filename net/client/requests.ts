@@ -1,4 +1,4 @@
-/** Sends the client's requests and decodes the answers. Outcomes go to callbacks, which are faster than promises. */
+/** Sends the client's requests and decodes the answers. `get` and `put` use callbacks, which are fast. */
 
 import type { Failure, GetSuccess, PutBody, PutSuccess } from "../../actors/coordinator/protocol.ts";
 import type { ItemsRequest, Listed, ListedItems, ListRequest } from "../../actors/listing/protocol.ts";
@@ -9,8 +9,8 @@ import { LIMITS } from "../../actors/runtime/limits.ts";
 import type { AskKind } from "../../actors/runtime/messages.ts";
 import { parseTraceparent } from "../../actors/runtime/tracing.ts";
 import type { Calls } from "./calls.ts";
-import { adminCall, type Answered, type Call } from "./pending.ts";
-import { ABORTED, type ClientFailure, definitely, type Outcome } from "./errors.ts";
+import { adminCall, type Call } from "./pending.ts";
+import { ABORTED, type ClientFailure, definitely, type Done, type Outcome } from "./errors.ts";
 import type { ClientEnvironment } from "./client_core.ts";
 import type { CallOptions, GetOptions, PutOptions } from "./client_options.ts";
 import type { Frame } from "../wire/frame.ts";
@@ -24,9 +24,6 @@ import {
 import { PING, PONG } from "../wire/messages/handshake.ts";
 import { type Header, readMessage } from "../wire/messages/message.ts";
 import { DONE, FAILED, GET, GOT, PUT } from "../wire/messages/requests.ts";
-
-/** Takes the outcome of a request; called exactly once. */
-export type Done<T> = (outcome: Outcome<T>) => void;
 
 export interface WriteOptions extends PutOptions {
   /** Overwrite all acknowledged values of the key, without reading them first. Cannot be combined with `context`. */
@@ -46,12 +43,11 @@ export class Requests {
     if (failure) return done(failure);
     const { r = 0, sloppy } = options;
     const body = { key, r, ...(sloppy !== undefined && { sloppy }) };
-    return this.#submit(this.calls, options, {
+    return this.#submit(this.calls, options, done, {
       kind: "read",
       key,
       send: (channel, header) => channel.send(GET, withTrace(header, options), body),
       read: readGot,
-      done,
     });
   }
 
@@ -82,29 +78,27 @@ export class Requests {
   /** Send a write. A retry carries the flag `again` if an earlier attempt may have been executed. */
   put(body: PutBody | ClientFailure, options: CallOptions, done: Done<PutSuccess>): void {
     if ("code" in body) return done(body);
-    return this.#submit(this.calls, options, {
+    return this.#submit(this.calls, options, done, {
       kind: body.replace ? "set" : "write",
       key: body.key,
       send: (channel, header, again) =>
         channel.send(PUT, withTrace(header, options), again ? { ...body, again } : body),
       read: readDone,
-      done,
     });
   }
 
-  increment(body: PutBody | ClientFailure, options: CallOptions, done: Done<GetSuccess>): void {
-    if ("code" in body) return done(body);
-    return this.#submit(this.calls, options, {
+  increment(body: PutBody | ClientFailure, options: CallOptions): Promise<Outcome<GetSuccess>> {
+    if ("code" in body) return Promise.resolve(body);
+    return this.#ask(this.calls, options, {
       kind: "once",
       key: body.key,
       send: (channel, header) => channel.send(PUT, withTrace(header, options), { ...body, adds: true }),
       read: readGot,
-      done,
     });
   }
 
-  ping(options: CallOptions, done: Done<{ readonly ok: true }>): void {
-    return this.#submit(this.operator, options, {
+  ping(options: CallOptions): Promise<Outcome<{ readonly ok: true }>> {
+    return this.#ask(this.operator, options, {
       kind: "read",
       key: null,
       send: (channel, header) => channel.send(PING, header, null),
@@ -112,7 +106,6 @@ export class Requests {
         readMessage(PONG, frame);
         return { ok: true };
       },
-      done,
     });
   }
 
@@ -122,10 +115,9 @@ export class Requests {
     request: ListRequest | ItemsRequest,
     key: Uint8Array,
     options: CallOptions,
-    done: Done<T>,
-  ): void {
-    const { read, ...call } = adminCall(kind, request, () => {});
-    this.#submit(this.calls, options, {
+  ): Promise<Outcome<T>> {
+    const { read, ...call } = adminCall(kind, request);
+    return this.#ask<T>(this.calls, options, {
       ...call,
       key,
       read(frame) {
@@ -134,34 +126,29 @@ export class Requests {
         const listed = answer.reply as T | Failure;
         return listed.ok && "items" in listed && !listed.items.every(isIntact) ? CORRUPT : listed;
       },
-      done,
     });
   }
 
-  admin(kind: AskKind<OperatorProtocol>, body: unknown, options: CallOptions, done: Done<Answered>): void {
-    this.#submit(this.operator, options, adminCall(kind, body, done));
+  admin(kind: AskKind<OperatorProtocol>, body: unknown, options: CallOptions) {
+    return this.#ask(this.operator, options, adminCall(kind, body));
   }
 
-  #submit<T extends { readonly ok: true }>(
-    calls: Calls,
-    options: CallOptions,
-    call: Omit<Call<T>, "deadline">,
-  ): void {
+  #ask<T extends { readonly ok: true }>(calls: Calls, options: CallOptions, call: Call<T>) {
+    return new Promise<Outcome<T>>((done) => this.#submit(calls, options, done, call));
+  }
+
+  #submit<T extends { readonly ok: true }>(calls: Calls, options: CallOptions, done: Done<T>, call: Call<T>) {
     const failure = validateTimeout(options.timeoutMs) ?? validateTrace(options.trace);
-    if (failure) return call.done(failure);
+    if (failure) return done(failure);
     const deadline = this.environment.clock.now() + timeoutOf(options);
     const { signal } = options;
-    if (signal === undefined) return void calls.submit({ ...call, deadline });
-    if (signal.aborted) return call.done(ABORTED);
+    if (signal === undefined) return void calls.submit(call, deadline, done);
+    if (signal.aborted) return done(ABORTED);
     const onAbort = () => calls.abort(number);
     signal.addEventListener("abort", onAbort);
-    const number = calls.submit({
-      ...call,
-      deadline,
-      done(outcome) {
-        signal.removeEventListener("abort", onAbort);
-        call.done(outcome);
-      },
+    const number = calls.submit(call, deadline, (outcome) => {
+      signal.removeEventListener("abort", onAbort);
+      done(outcome);
     });
   }
 }

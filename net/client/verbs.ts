@@ -89,9 +89,7 @@ export class Verbs {
     const body = this.requests.bodyOf(key, amount, {});
     const passing = new Set(PASSING);
     return this.#inTurn(key, "write", options, passing, (deadline) => async () => {
-      const outcome = await new Promise<Outcome<GetSuccess>>((done) =>
-        this.requests.increment(body, this.#until(deadline, options), done)
-      );
+      const outcome = await this.requests.increment(body, this.#until(deadline, options));
       if (!outcome.ok && !outcome.definite) passing.clear();
       return outcome;
     });
@@ -117,17 +115,10 @@ export class Verbs {
     // Give the first node at most half of the call's time, so that there is time to ask another node if it fails.
     const timeoutMs = Math.ceil(Math.min(callMs, LIMITS.defaultDeadlineMs) / 2);
     const deadline = this.environment.clock.now() + callMs;
+    const page = { ...request, most: MOST_LISTED, timeoutMs };
     let reason: ClientFailure | null = null;
     return await this.#persist<T>(options, deadline, PASSING_FOR_LIST, async () => {
-      const outcome = await new Promise<Outcome<T>>((done) =>
-        this.requests.list<T>(
-          kind,
-          { ...request, most: MOST_LISTED, timeoutMs },
-          key,
-          this.#until(deadline, options),
-          done,
-        )
-      );
+      const outcome = await this.requests.list<T>(kind, page, key, this.#until(deadline, options));
       if (outcome.ok) return outcome;
       // After a timeout, report the failure of an earlier attempt if there is one, because it says more.
       return reason = outcome.code === "timeout" ? reason ?? outcome : outcome;
@@ -158,6 +149,7 @@ export class Verbs {
     };
   }
 
+  /** Returns `options` with the time that is left until `deadline` as the timeout. */
   #until<T extends CallOptions>(deadline: number, options: T): T {
     return { ...options, timeoutMs: Math.max(1, deadline - this.environment.clock.now()) };
   }
