@@ -88,11 +88,8 @@ export class Node implements AsyncDisposable {
     const given = settingsOf(options);
     // Make the path absolute: readers of logs and of `status` do not know the working directory of this process.
     const settings = environment ? given : { ...given, path: absolutePath(given.path) };
-    const world = environment ?? realEnvironment({
-      node: options.advertise ?? `${settings.host}:${settings.port}`,
-      ...(options.logLevel !== undefined && { logLevel: options.logLevel }),
-      ...(options.logFormat !== undefined && { logFormat: options.logFormat }),
-    });
+    const node = options.advertise ?? `${settings.host}:${settings.port}`;
+    const world = environment ?? realEnvironment({ ...options, node });
     const log = new CountedLog({ ...world, isVerbose: options.logLevel === "debug" });
     const env = await secured({ ...world, log }, settings.keys);
     const socket = await listen(env.network, { host: settings.host, port: settings.port });
@@ -111,12 +108,8 @@ export class Node implements AsyncDisposable {
       if (network !== undefined) {
         network.logIn = ({ name, password }) => materials.access.logIn(name, password);
       }
-      const ports = await serve(materials, options, {
-        socket,
-        openNetwork: world.network,
-        core: cores.listener,
-      });
-      return new Node(materials, ports, log);
+      const native = { socket, openNetwork: world.network, core: cores.listener };
+      return new Node(materials, await serve(materials, options, native), log);
     } catch (error) {
       socket.close();
       await journal?.close().catch(() => {}); // the first error is the one to report

@@ -28,33 +28,24 @@ export interface OperatorRequest {
   readonly timeoutMs: number;
 }
 
-/** Sends a checked request. By default it goes to the actor `operator` of this node. */
-type Send = <K extends AskKind<OperatorProtocol>>(
-  kind: K,
-  body: Body<OperatorProtocol, K>,
-  timeoutMs: number,
-) => Promise<AdminReply>;
+type RequestBody = Body<OperatorProtocol, AskKind<OperatorProtocol>>;
 
-/** Check a request, send it to the actor `operator`, and log it if it changes something. */
+/** Check a request, send it, and log it if it changes something. By default, `send` asks this node's `operator`. */
 export async function askOperator(
   { log, ref }: Pick<ActorContext<Protocol>, "log" | "ref">,
   { sender: { remote, user }, isCurrent, kind, body, timeoutMs }: OperatorRequest,
-  send: Send = (kind, body, timeoutMs) => operate(ref, kind, body, timeoutMs),
+  send = (kind: AskKind<OperatorProtocol>, body: RequestBody) => operate(ref, kind, body, timeoutMs),
 ): Promise<AdminReply> {
   const refuse = (code: "bad-request" | "forbidden", message: string) =>
     ({ ok: false, code, message }) as const;
   if (!isAdminKind(kind)) return refuse("bad-request", `unknown request ${kind}`);
   try {
-    const checked = shape<Body<OperatorProtocol, typeof kind>>(ADMIN_REQUESTS[kind].body, body);
+    const checked = shape<RequestBody>(ADMIN_REQUESTS[kind].body, body);
     const isAllowed = user === null || ADMIN_REQUESTS[kind].isForAll === true ||
       mayDo(user, "admin") && isCurrent(user);
-    const reply = !isAllowed
-      ? refuse("forbidden", `user ${user.name} may not do this`)
-      : kind === "keys"
-      ? await listKeys(user, checked as ListRequest, (own) => send("keys", own, timeoutMs))
-      : kind === "items"
-      ? await listItems(user, checked as ItemsRequest, (own) => send("items", own, timeoutMs))
-      : await send(kind, checked, timeoutMs);
+    const reply = isAllowed
+      ? await sendAs(user, kind, checked, (body) => send(kind, body))
+      : refuse("forbidden", `user ${user.name} may not do this`);
     audit(log, { remote, ...(user && { user: user.name }) }, kind, checked, reply);
     return reply;
   } catch (error) {
@@ -63,25 +54,22 @@ export async function askOperator(
   }
 }
 
-/** List keys. A user gets only keys that he may read. */
-async function listKeys(
+/** Send a request for a user. Listings of keys and items show only what this user may read. */
+async function sendAs(
   user: User | null,
-  request: ListRequest,
-  send: (own: ListRequest) => Promise<AdminReply>,
+  kind: AskKind<OperatorProtocol>,
+  body: RequestBody,
+  send: (body: RequestBody) => Promise<AdminReply>,
 ): Promise<AdminReply> {
-  const own = narrowed(user, request);
+  if (kind === "items") {
+    const refusal = refusalOf(user, "read", storedKeyOf((body as ItemsRequest).key));
+    if (refusal !== null) return { ok: true, reply: refusal };
+  }
+  if (kind !== "keys") return await send(body);
+  const own = narrowed(user, body as ListRequest);
   if ("ok" in own) return { ok: true, reply: own };
   const answer = await send(own);
   return answer.ok ? { ok: true, reply: readable(user, answer.reply as Listed | Failure) } : answer;
-}
-
-function listItems(
-  user: User | null,
-  request: ItemsRequest,
-  send: (request: ItemsRequest) => Promise<AdminReply>,
-): Promise<AdminReply> {
-  const refusal = refusalOf(user, "read", storedKeyOf(request.key));
-  return refusal === null ? send(request) : Promise.resolve({ ok: true, reply: refusal });
 }
 
 async function operate<K extends AskKind<OperatorProtocol>>(
@@ -114,11 +102,8 @@ export async function askAt<K extends AskKind<OperatorProtocol>>(
     if (!(error instanceof DenamoError)) throw error;
     const code = error.definite ? "unreachable" : "timeout";
     // Remove the prefix of a connection error, so that the message begins with the address.
-    const message = error.message.replace(/^connect: /, "");
-    return {
-      ok: false,
-      code,
-      message: message.startsWith(address) ? message : `${address}: ${message}`,
-    } as const;
+    const reason = error.message.replace(/^connect: /, "");
+    const message = reason.startsWith(address) ? reason : `${address}: ${reason}`;
+    return { ok: false, code, message } as const;
   }
 }

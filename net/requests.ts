@@ -32,7 +32,7 @@ import type {
 import { narrowed, readable } from "../actors/listing/rights.ts";
 import { clientKeyOf, storedKeyOf } from "../actors/objects/stored_key.ts";
 import { LIMITS } from "../actors/runtime/limits.ts";
-import { AskError, type Ref } from "../actors/runtime/messages.ts";
+import { AskError, type AskKind, type Body, type Ref } from "../actors/runtime/messages.ts";
 import { definitely } from "./client/errors.ts";
 import type { RequestFigures } from "./request_figures.ts";
 import { validateKey, validateValue } from "./client/validate.ts";
@@ -48,9 +48,7 @@ export function refusalOf(user: User | null, role: Role, key: Uint8Array): Failu
 }
 
 export function sealedItems(listed: ListedItems | Failure, seal: ContextSeal): ListedItems | Failure {
-  if (!listed.ok) return listed;
-  const items = listed.items.map((item) => ({ ...item, context: seal.close(item.context) }));
-  return { ...listed, items };
+  return listed.ok ? { ...listed, items: listed.items.map((item) => seal.sealed(item)) } : listed;
 }
 
 /** Send a read-modify-write to the actor `lead`, which runs one such change per key at a time. Never rejects. */
@@ -69,22 +67,9 @@ export async function askLead(
   }
 }
 
-/** Send a request to the actor `key_lister` of this node, and return its answer. Never rejects. */
-async function askLister<T>(
-  ask: (timeoutMs: number) => Promise<T>,
-  request: { readonly timeoutMs: number },
-): Promise<T | Failure> {
-  try {
-    // Wait longer than `request.timeoutMs`, because the actor `key_lister` may answer a little later.
-    return await ask(request.timeoutMs + LIMITS.defaultDeadlineMs);
-  } catch (error) {
-    if (!(error instanceof AskError)) throw error;
-    return definitely("unavailable", "this node cannot list keys now; try again");
-  }
-}
-
 const NO_TERMS: GetTerms = {};
 const TOO_MANY_WRITES = definitely("overloaded", "too many writes of this key at the same time; try again");
+export const STOPPING: Failure = definitely("stopping", "this node is stopping");
 export const BAD_CONTEXT: Failure = definitely(
   "bad-context",
   "the context is damaged, or does not come from this cluster",
@@ -125,7 +110,8 @@ export class Requests {
 
   /** Read a key. The context in the answer is signed, so that the client cannot forge it. */
   async get(user: User | null, key: Uint8Array, terms?: GetTerms): Promise<GetOutcome> {
-    return this.#sealed(await new Promise((done) => this.submitGet(user, key, terms, done)));
+    const outcome = await new Promise<GetOutcome>((done) => this.submitGet(user, key, terms, done));
+    return outcome.ok ? this.seal.sealed(outcome) : outcome;
   }
 
   /** Write a key. If `value` is null, the key is deleted. */
@@ -144,7 +130,7 @@ export class Requests {
       else if (terms.replace) this.#replace(key, value, { ...terms, context: null }, false, answer);
       else this.coordinator.submitPut(key, value, { ...terms, context: context ?? null }, answer);
     });
-    return this.#sealed(outcome);
+    return outcome.ok ? this.seal.sealed(outcome) : outcome;
   }
 
   /** Replace all values of a key with `value`. If several such writes to the key are queued, only the last is sent. */
@@ -186,44 +172,45 @@ export class Requests {
 
   /** Run a read-modify-write on a key, such as an increment or a conditional write; see `actors/lead/lead.ts`. */
   async change(user: User | null, key: Uint8Array, change: Change): Promise<ChangeOutcome> {
+    const timeoutMs = LIMITS.defaultDeadlineMs;
     const outcome = this.#refusalOf(user, "write", key) ??
       ("value" in change ? validateValue(change.value) : null) ??
-      await askLead(this.#lead, {
-        key,
-        change,
-        patient: this.isPatient,
-        timeoutMs: LIMITS.defaultDeadlineMs,
-      });
+      await askLead(this.#lead, { key, change, patient: this.isPatient, timeoutMs });
     this.figures.count(true, outcome);
     return outcome;
   }
 
-  /** List keys. A user gets only keys that he may read. */
+  /** List keys. A user gets only keys that this user may read. */
   async list(user: User | null, request: ListRequest): Promise<Listed | Failure> {
-    if (this.isDraining) return definitely("stopping", "this node is stopping");
+    if (this.isDraining) return STOPPING;
     const own = narrowed(user, request);
     if ("ok" in own) return own;
-    return readable(user, await askLister((timeoutMs) => this.#lister.ask("list", own, { timeoutMs }), own));
+    return readable(user, await this.#askLister("list", own));
   }
 
   async items(user: User | null, request: ItemsRequest): Promise<ListedItems | Failure> {
     const refusal = this.#refusalOf(user, "read", storedKeyOf(request.key));
-    if (refusal !== null) return refusal;
-    const listed = await askLister((timeoutMs) => this.#lister.ask("items", request, { timeoutMs }), request);
-    return sealedItems(listed, this.seal);
+    return refusal ?? sealedItems(await this.#askLister("items", request), this.seal);
   }
 
   async firstItem(user: User | null, request: FirstItemRequest): Promise<FirstItem | Failure> {
     const refusal = this.#refusalOf(user, "read", storedKeyOf(request.key));
-    if (refusal !== null) return refusal;
-    return await askLister((timeoutMs) => this.#lister.ask("firstItem", request, { timeoutMs }), request);
+    return refusal ?? await this.#askLister("firstItem", request);
+  }
+
+  /** Send a request to the actor `key_lister` of this node, and return its answer. Never rejects. */
+  async #askLister<K extends AskKind<KeyListerProtocol>>(kind: K, request: Body<KeyListerProtocol, K>) {
+    // Wait longer than `request.timeoutMs`, because the actor `key_lister` may answer a little later.
+    const timeoutMs = request.timeoutMs + LIMITS.defaultDeadlineMs;
+    try {
+      return await this.#lister.ask(kind, request, { timeoutMs });
+    } catch (error) {
+      if (!(error instanceof AskError)) throw error;
+      return definitely("unavailable", "this node cannot list keys now; try again");
+    }
   }
 
   #refusalOf(user: User | null, role: Role, key: Uint8Array): Failure | null {
-    return this.isDraining ? definitely("stopping", "this node is stopping") : refusalOf(user, role, key);
-  }
-
-  #sealed<T extends GetOutcome | PutOutcome>(outcome: T): T {
-    return outcome.ok ? { ...outcome, context: this.seal.close(outcome.context) } : outcome;
+    return this.isDraining ? STOPPING : refusalOf(user, role, key);
   }
 }

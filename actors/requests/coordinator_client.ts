@@ -1,6 +1,4 @@
-/**
- * Sends requests to the coordinator of this node, and returns their outcomes. Any actor can use it.
- */
+/** Sends requests to the coordinator of this node, and returns their outcomes. Any actor can use it. */
 
 import type {
   CoordinatorProtocol,

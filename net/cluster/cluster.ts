@@ -54,7 +54,7 @@ const HEAL_LIMIT_MS = 60_000;
 const LEVELS: readonly string[] = ["debug", "info", "warn", "error", "silent"];
 
 /** Returns an error with a new message, but with the class and the properties of `cause`. */
-function likeness(cause: unknown, message: string): Error {
+function withMessage(cause: unknown, message: string): Error {
   const error = new Error(message, { cause });
   if (!(cause instanceof Error)) return error;
   const { message: _message, cause: _cause, stack: _stack, ...more } = cause;
@@ -122,7 +122,7 @@ export class Cluster implements AsyncDisposable {
       await client.close();
       if (!joined.ok) throw new Error(`node ${index} could not join: ${joined.message}`);
     }
-    const { clock } = this.#environment(0, {});
+    const { clock } = this.#environment(0);
     const clients = await Promise.all(
       Array.from({ length: count }, (_, index) => this.connect({ to: [index] })),
     );
@@ -218,13 +218,9 @@ export class Cluster implements AsyncDisposable {
     return this.#machines[index]!;
   }
 
-  #environment(index: number, { logLevel, logFormat }: NodeOptions): Environment {
+  #environment(index: number, options: NodeOptions = {}): Environment {
     const node = this.#machine(index).name;
-    return this.simulation?.environment(node) ?? realEnvironment({
-      node,
-      ...(logLevel !== undefined && { logLevel }),
-      ...(logFormat !== undefined && { logFormat }),
-    });
+    return this.simulation?.environment(node) ?? realEnvironment({ ...options, node });
   }
 
   /** Kill a simulated node like `kill -9`. With `power`, writes that were not synced are lost. */
@@ -304,13 +300,13 @@ export class Cluster implements AsyncDisposable {
       message.startsWith(seed) ? message : `${seed}${message}`,
       ...(troubles.length > 0 ? ["Faults before this error:", ...troubles] : []),
     ];
-    return likeness(error, lines.join("\n"));
+    return withMessage(error, lines.join("\n"));
   }
 
   /** Wait. In a simulation, this works only within {@link Cluster.run}, and takes simulated time. */
   async sleep(ms: number): Promise<void> {
     this.#mustRun("sleep");
-    const { clock } = this.simulation?.environment(SLEEPER) ?? this.#environment(0, {});
+    const { clock } = this.simulation?.environment(SLEEPER) ?? this.#environment(0);
     if (ms >= LONG_SLEEP_MS) this.#longSleepsMs += ms;
     await sleep(clock, ms);
   }

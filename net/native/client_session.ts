@@ -25,7 +25,7 @@ import { ADMIN, ADMIN_REPLY, type AdminReply } from "../wire/messages/control.ts
 import { PING, PONG } from "../wire/messages/handshake.ts";
 import { definitely } from "../client/errors.ts";
 import { askOperator } from "../operator_requests.ts";
-import { askLead, BAD_CONTEXT, refusalOf, sealedItems } from "../requests.ts";
+import { askLead, BAD_CONTEXT, refusalOf, sealedItems, STOPPING } from "../requests.ts";
 import { validateValue } from "../client/validate.ts";
 import { readMessage } from "../wire/messages/message.ts";
 import { GET, PUT } from "../wire/messages/requests.ts";
@@ -158,11 +158,8 @@ export class ClientSession {
   #onIncrement(number: number, deadline: number, { key, value }: PutBody): void {
     const { clock } = this.context.environment;
     const timeoutMs = deadline - clock.now();
-    const change = {
-      kind: "increment",
-      amount: decodeUtf8(value ?? new Uint8Array(0)),
-      isWhole: false,
-    } as const;
+    const amount = decodeUtf8(value ?? new Uint8Array(0));
+    const change = { kind: "increment", amount, isWhole: false } as const;
     this.#inFlight.begin(0);
     const lead = this.context.ref<LeadProtocol>("lead");
     void askLead(lead, { key, change, timeoutMs }).then((outcome) => {
@@ -183,18 +180,14 @@ export class ClientSession {
   }
 
   #refusalOf(key: Uint8Array, role: Role): Failure | null {
-    if (this.owner.isDraining) return definitely("stopping", "this node is stopping");
-    return refusalOf(this.user, role, key);
+    return this.owner.isDraining ? STOPPING : refusalOf(this.user, role, key);
   }
 
   #reply(number: number, isWrite: boolean, outcome: GetOutcome | PutOutcome): void {
     const { writer } = this.channel;
     this.owner.figures.count(isWrite, outcome);
     if (this.channel.closed !== null) return;
-    if (outcome.ok) {
-      const context = this.owner.seal.close(outcome.context);
-      if (context !== outcome.context) outcome = { ...outcome, context };
-    }
+    if (outcome.ok) outcome = this.owner.seal.sealed(outcome);
     const reads = outcome.ok && "values" in outcome;
     if (reads && this.channel.queuedBytes > LIMITS.clientOutputMaxBytes) {
       outcome = definitely("overloaded", "this client does not read its answers");

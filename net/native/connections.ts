@@ -52,6 +52,7 @@ export class Connections {
   readonly figures: RequestFigures;
   isDraining = false;
   readonly #codec: EnvelopeCodec;
+  /** The connections whose handshake is under way, oldest first. */
   readonly #shaking = new Set<Channel>();
   /** The number of connections that were refused, but not closed yet. */
   #refused = 0;
@@ -82,20 +83,16 @@ export class Connections {
 
   /** Send this node's state and the list of members to all clients, if they have changed. */
   tellAbout(): void {
-    const text = JSON.stringify(this.#about());
+    const about = this.#about();
+    const text = JSON.stringify(about);
     if (text === this.#told) return;
     this.#told = text;
-    for (const channel of this.#clients.keys()) this.#sendAbout(channel);
+    for (const channel of this.#clients.keys()) channel.send(ABOUT, { number: 0 }, about);
   }
 
-  #sendAbout(channel: Channel): void {
-    const about = this.#about();
-    if (about) channel.send(ABOUT, { number: 0 }, about);
-  }
-
-  #about(): About | undefined {
-    const about = this.options.about?.();
-    return about && this.isDraining ? { ...about, refusing: "this node is stopping" } : about;
+  #about(): About {
+    const about = this.options.about();
+    return this.isDraining ? { ...about, refusing: "this node is stopping" } : about;
   }
 
   /**
@@ -232,7 +229,7 @@ export class Connections {
     const verdict = validateHello(hello, this.options.facts);
     if ("code" in verdict) {
       if (!facts) return verdict;
-      if (verdict.code === "duplicate-id") this.options.onDuplicate?.(facts.nodeId, facts.address);
+      if (verdict.code === "duplicate-id") this.options.onDuplicate(facts.nodeId, facts.address);
       if (verdict.code === "cluster-id") this.options.onOtherCluster?.(facts.address);
       // `forgotten-life` means that the peer has no record of one of its own earlier starts, which this node saw.
       // Usually the peer runs on an old copy of its data directory. But if another process with the same node id is
@@ -258,14 +255,10 @@ export class Connections {
    */
   #refuseDuplicate({ nodeId, bootId, address }: Facts): Refused | null {
     const known = this.#peers.get(nodeId);
-    if (!known || known.facts.bootId === bootId) return null;
-    const silentMs = this.context.environment.clock.now() - known.channel.lastReadAt;
-    if (silentMs > 2 * LIMITS.pingMs) return null;
-    this.options.onDuplicate?.(nodeId, address);
-    return {
-      code: "duplicate-id",
-      message: `node ${nodeId} is connected from ${known.channel.remote} already`,
-    };
+    if (!known || known.facts.bootId === bootId || this.silentMs(nodeId) > 2 * LIMITS.pingMs) return null;
+    this.options.onDuplicate(nodeId, address);
+    const message = `node ${nodeId} is connected from ${known.channel.remote} already`;
+    return { code: "duplicate-id", message };
   }
 
   /** If the limit of peer connections is reached, refuse a peer that is not a cluster member. Members are exempt. */
@@ -279,7 +272,7 @@ export class Connections {
    * before this node learns that it was admitted. So it is normal that this node refuses them at first.
    */
   #mayBeJoining(): boolean {
-    if (this.options.about?.().members.length !== 1) return false;
+    if (this.options.about().members.length !== 1) return false;
     const now = this.context.environment.clock.now();
     this.#contactedSince ??= now;
     return now - this.#contactedSince < JOINING_MS;
@@ -301,7 +294,7 @@ export class Connections {
   async #serveClient(channel: Channel): Promise<void> {
     channel.takeTurns();
     const session = new ClientSession(channel, this.context, this);
-    this.#sendAbout(channel);
+    channel.send(ABOUT, { number: 0 }, this.#about());
     this.#clients.set(channel, session);
     try {
       const reason = await channel.run((frame) => session.onFrame(frame), () => session.pause());
@@ -317,7 +310,7 @@ export class Connections {
     this.#peers.get(nodeId)?.channel.close("the peer has connected again");
     const session = new PeerSession(channel, facts, this.#codec, this.options, this.context.log);
     this.#peers.set(nodeId, session);
-    this.options.onPeer?.(nodeId);
+    this.options.onPeer(nodeId);
     try {
       const reason = await channel.run((frame) => session.onFrame(frame), () => session.pause());
       this.context.log.debug("a peer left", { peer: nodeId, address, reason });

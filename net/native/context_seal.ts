@@ -23,6 +23,12 @@ export class ContextSeal {
     return key === undefined || context.length === 0 ? context : concatBytes(context, sealOf(context, key));
   }
 
+  /** Seal the context of an answer. Returns the same object if the context needs no seal. */
+  sealed<T extends { readonly context: Uint8Array }>(answer: T): T {
+    const context = this.close(answer.context);
+    return context === answer.context ? answer : { ...answer, context };
+  }
+
   /** Check and remove the seal of a context. Returns null if the seal is not valid. */
   open(sealed: Uint8Array): Uint8Array | null {
     const keys = this.keys();

@@ -19,7 +19,7 @@ export interface ListenerStatus {
 
 export type ListenerProtocol = PortProtocol & {
   describe: [Record<never, never>, ListenerStatus];
-  /** Close connections whose handshake takes too long, or that are idle or no longer allowed. Sent by a timer. */
+  /** Fail overdue requests, and close connections that are idle or no longer allowed. Sent by a timer. */
   tick: [Record<never, never>, void];
   /** Send clients this node's state and the list of members, if they have changed. Sent by the listener's timer. */
   tell: [Record<never, never>, void];
@@ -53,15 +53,16 @@ export interface ListenerOptions {
   readonly sealKeys?: () => readonly Uint8Array[];
   /** Counts the requests of clients, for the metrics. */
   readonly figures?: RequestFigures;
-  readonly onPeer?: (node: NodeId) => void;
+  /** Called when a peer has connected. */
+  readonly onPeer: (node: NodeId) => void;
   /** Called when a node tries to connect with the same cluster name as this node, but another cluster id. */
   readonly onOtherCluster?: (address: string) => void;
   /** Called when two processes use one node id, because someone has copied a data directory. */
-  readonly onDuplicate?: (node: NodeId, address: string) => void;
+  readonly onDuplicate: (node: NodeId, address: string) => void;
   /** Called when the coordinator has crashed, to tell the other ports (HTTP, Redis) that their requests are lost. */
   readonly onAbandoned?: () => void;
   /** Returns this node's state and the list of members, for clients. */
-  readonly about?: () => About;
+  readonly about: () => About;
   /** Called whenever the listener starts. Its argument is a function that returns how long a node has been silent. */
   readonly setHearing?: (silentMs: (node: NodeId) => number) => void;
   /** Functions of the listener that tests can replace with faulty versions. Default: {@link LISTENER_CORE}. */

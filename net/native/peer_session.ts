@@ -1,10 +1,8 @@
 /** The connection of one peer. Each message goes to the actor to which it is addressed, with the peer as its sender. */
 
-import type { PutRequest } from "../../actors/coordinator/protocol.ts";
-import type { ReplicaStoreProtocol } from "../../actors/replica_store/protocol.ts";
 import type { Log } from "../../actors/runtime/environment.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
-import type { Address, Body, Envelope, TellResult } from "../../actors/runtime/messages.ts";
+import type { Address, Envelope, TellResult } from "../../actors/runtime/messages.ts";
 import { ShapeError } from "../../actors/runtime/shape.ts";
 import type { Channel } from "../wire/channel.ts";
 import type { EnvelopeCodec } from "../wire/codec.ts";
@@ -83,24 +81,16 @@ export class PeerSession {
    */
   #bounce({ to, kind, body }: Envelope, result: TellResult): void {
     const code = result === "overloaded" ? "overloaded" : "unavailable";
-    const back = { to: this.#peer, from: to };
+    const ticket = (body as { readonly ticket?: number } | null)?.ticket;
+    const reply = (kind: string, fields: object) =>
+      this.options.send({ to: this.#peer, from: to, kind, body: { ticket, ...fields } });
     if (to.actor === "coordinator" && kind === "put") {
-      const { ticket } = body as PutRequest;
-      const outcome = { ok: false, code, definite: true, message: `node ${to.node}: ${result}` };
-      this.options.send({ ...back, kind: "answer", body: { ticket, outcome } });
+      const message = `node ${to.node}: ${result}`;
+      reply("answer", { outcome: { ok: false, code, definite: true, message } });
     } else if (STORES.has(to.actor) && kind === "read") {
-      const { ticket } = body as Body<ReplicaStoreProtocol, "read">;
-      this.options.send({
-        ...back,
-        kind: "replicaRead",
-        body: { ticket, replica: to.node, answer: { ok: false, code } },
-      });
-    } else if (STORES.has(to.actor) && (kind === "write" || kind === "keep")) {
-      const { ticket } = body as Body<ReplicaStoreProtocol, "write">;
-      const answer = { ok: false, code, definite: true };
-      if (ticket !== 0) {
-        this.options.send({ ...back, kind: "replicaWrote", body: { ticket, replica: to.node, answer } });
-      }
+      reply("replicaRead", { replica: to.node, answer: { ok: false, code } });
+    } else if (STORES.has(to.actor) && (kind === "write" || kind === "keep") && ticket !== 0) {
+      reply("replicaWrote", { replica: to.node, answer: { ok: false, code, definite: true } });
     }
   }
 }

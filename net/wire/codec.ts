@@ -107,22 +107,24 @@ export class EnvelopeCodec {
         return { to: this.#store, from: peer, kind: "read", body: traced(frame, readMessage(READ, frame)) };
       case WRITE.number:
         return { to: this.#store, from: peer, kind: "write", body: traced(frame, readMessage(WRITE, frame)) };
-      case READ_ANSWER.number:
-        return this.#toCoordinator(peer, "replicaRead", {
-          ticket,
-          replica: peer.node,
-          answer: readMessage(READ_ANSWER, frame),
-        });
+      case KEEP.number:
+        return { to: this.#hints, from: peer, kind: "keep", body: traced(frame, readMessage(KEEP, frame)) };
+      case READ_HINT.number: {
+        const body = traced(frame, readMessage(READ_HINT, frame));
+        return { to: this.#hints, from: peer, kind: "read", body };
+      }
+      case READ_ANSWER.number: {
+        const answer = readMessage(READ_ANSWER, frame);
+        return this.#toCoordinator(peer, "replicaRead", { ticket, replica: peer.node, answer });
+      }
+      case WRITE_ANSWER.number: {
+        const answer = readMessage(WRITE_ANSWER, frame);
+        return this.#toCoordinator(peer, "replicaWrote", { ticket, replica: peer.node, answer });
+      }
       case STORED.number: {
         const tickets = readMessage(STORED, frame);
         return this.#toCoordinator(peer, "stored", { tickets, replica: peer.node });
       }
-      case WRITE_ANSWER.number:
-        return this.#toCoordinator(peer, "replicaWrote", {
-          ticket,
-          replica: peer.node,
-          answer: readMessage(WRITE_ANSWER, frame),
-        });
       case PUT.number: {
         const { deadline } = frame;
         const put = { ...readMessage(PUT, frame), origin: peer, ticket, deadline };
@@ -134,15 +136,6 @@ export class EnvelopeCodec {
         return this.#toCoordinator(peer, "answer", { ticket, outcome: readMessage(GOT, frame) });
       case FAILED.number:
         return this.#toCoordinator(peer, "answer", { ticket, outcome: readMessage(FAILED, frame) });
-      case KEEP.number:
-        return { to: this.#hints, from: peer, kind: "keep", body: traced(frame, readMessage(KEEP, frame)) };
-      case READ_HINT.number:
-        return {
-          to: this.#hints,
-          from: peer,
-          kind: "read",
-          body: traced(frame, readMessage(READ_HINT, frame)),
-        };
       case CONTROL.number:
       case CONTROL_REPLY.number:
         return this.control.decode(frame, this.#coordinator.node);

@@ -71,11 +71,9 @@ export class FrameWriter extends ByteWriter {
     this.#length = 0;
     this.target[at] = message;
     this.target[at + 1] = flags;
-    this.next = putU32(
-      this.target,
-      putU32(this.target, putU64(this.target, at + 2, number), remainingMs),
-      stamp,
-    );
+    putU64(this.target, at + 2, number);
+    putU32(this.target, at + 10, remainingMs);
+    this.next = putU32(this.target, at + 14, stamp);
     if (!trace) return;
     if (trace.length !== TRACE_BYTES) throw new RangeError("a trace context must have 25 bytes");
     this.bytes(trace);
