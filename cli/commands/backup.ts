@@ -89,7 +89,7 @@ export interface Part {
   readonly member: { readonly node: string; readonly address: string } & BackupOutcome;
   /** The epochs of the member's ring before and after the backup. */
   readonly epochs: readonly number[];
-  /** True if the member knew of no missing writes in any of its partitions when its backup began. */
+  /** True if the member knew of no missing writes in any of its partitions, before and after its backup. */
   readonly isWhole: boolean;
   /** The ids of the nodes for which this member still held hints (undelivered writes) when its backup began. */
   readonly owes: readonly string[];
@@ -139,7 +139,7 @@ async function backUpMember(
     return {
       member: { node, address, ...outcome },
       epochs: [before.epoch, after.epoch],
-      isWhole: before.store.notWhole === 0,
+      isWhole: before.store.notWhole + after.store.notWhole === 0,
       owes: before.hints.targets.map(({ node }) => node),
     };
   } catch (error) {
