@@ -10,7 +10,6 @@
  */
 
 import { type Change, type Expiry, expiryOf } from "../../actors/lead/change.ts";
-import type { ChangeOutcome } from "../../actors/lead/protocol.ts";
 import { type ListedItems, MOST_LISTED } from "../../actors/listing/protocol.ts";
 import { youngest } from "../../actors/objects/conflicts.ts";
 import { int64In, unitsIn } from "../../actors/objects/decimal.ts";
@@ -33,6 +32,8 @@ const COLLECTION_TYPES = {
 
 export type CollectionType = keyof typeof COLLECTION_TYPES;
 
+export const TYPE_NAMES = Object.keys(COLLECTION_TYPES) as CollectionType[];
+
 /** An item of a collection, with its youngest value. */
 export interface Item extends SiblingValue {
   readonly name: Uint8Array;
@@ -46,8 +47,8 @@ export type Condition = (Change & { kind: "set" })["when"];
 /** The error of Redis for a command that does not fit the type of the key. */
 export const WRONG_TYPE = "WRONGTYPE Operation against a key holding the wrong kind of value";
 
-/** The first page that {@link Collection.first} reads has `FIRST` items. Later pages grow by the factor `GROWTH`. */
-const FIRST = 1, GROWTH = 8;
+/** Each page that {@link Collection.pages} reads may have this many times as many items as the page before. */
+const GROWTH = 8;
 const ZERO_IF_ABSENT = { kind: "set", value: encodeUtf8("0"), when: "absent", keepsExpiry: false } as const;
 const NO_BYTES = new Uint8Array(0);
 
@@ -123,8 +124,8 @@ export class Collection {
   }
 
   /** Read the first item; null if the collection does not exist. */
-  async first(): Promise<Item | null> {
-    for await (const [item] of this.pages(FIRST)) if (item !== undefined) return item;
+  async #first(): Promise<Item | null> {
+    for await (const [item] of this.pages(1)) if (item !== undefined) return item;
     return null;
   }
 
@@ -167,16 +168,9 @@ export class Collection {
   /** Read a page of the collection that begins with the item `from` or, if `from` is null, with the first item. */
   async page(from: Uint8Array | null, most: number = MOST_LISTED): Promise<ItemPage> {
     const { server, user } = this.client;
-    const listed: ListedItems = resultOf(
-      await server.requests.items(user, {
-        key: this.key,
-        type: COLLECTION_TYPES[this.type],
-        from,
-        to: null,
-        most,
-        timeoutMs: LIMITS.defaultDeadlineMs,
-      }),
-    );
+    const type = COLLECTION_TYPES[this.type];
+    const request = { key: this.key, type, from, to: null, most, timeoutMs: LIMITS.defaultDeadlineMs };
+    const listed: ListedItems = resultOf(await server.requests.items(user, request));
     const items = listed.items.map(({ item: name, values, context }) => (
       { name, context, ...youngest({ values })! }
     ));
@@ -196,7 +190,7 @@ export class Collection {
   async #findExpiry(): Promise<Expiry> {
     const item = await firstItem(this.client, this.key);
     if (item?.type === this.type) return expiryOf(item);
-    const own = item && await this.first();
+    const own = item && await this.#first();
     if (own !== null) return expiryOf(own);
     if (item !== null || await read(this.client, this.key) !== null) throw new ReplyError(WRONG_TYPE);
     return {};
@@ -211,7 +205,7 @@ export class Collection {
     return resultOf(await server.requests.get(user, this.#storedOf(name)));
   }
 
-  #change(name: Uint8Array, change: Change): Promise<Extract<ChangeOutcome, { ok: true }>> {
+  #change(name: Uint8Array, change: Change) {
     const { server, user } = this.client;
     return written(this.client, server.requests.change(user, this.#storedOf(name), change));
   }
@@ -221,11 +215,6 @@ interface ItemPage {
   readonly items: readonly Item[];
   /** The name from which to continue; null if there are no more items. */
   readonly next: Uint8Array | null;
-}
-
-/** Returns all collections that a key can have: one of each type. */
-export function collectionsOf(client: Session, key: Uint8Array): readonly Collection[] {
-  return (Object.keys(COLLECTION_TYPES) as CollectionType[]).map((type) => new Collection(client, key, type));
 }
 
 /** Returns the first item in any collection of a key; null if the key has no items. */
@@ -239,6 +228,5 @@ export async function firstItem(
 }
 
 export function typeOf(itemType: number): CollectionType {
-  const types = Object.entries(COLLECTION_TYPES) as [CollectionType, number][];
-  return types.find(([, type]) => type === itemType)![0];
+  return TYPE_NAMES.find((name) => COLLECTION_TYPES[name] === itemType)!;
 }

@@ -6,7 +6,7 @@ import {
   type Commands,
   integerIn,
   KEY,
-  scanOptionsIn,
+  scanIn,
   SYNTAX_ERROR,
   word,
 } from "./command.ts";
@@ -20,6 +20,7 @@ import type { Session } from "./session.ts";
 
 /** A command whose first argument is the key of a collection. */
 export interface CollectionCommand extends Pick<Command, "arity" | "isWrite" | "summary"> {
+  /** Whether the command reads the whole collection. */
   readonly readsAll?: boolean;
   /** Run the command. `parameters` are the arguments after the key. */
   run(collection: Collection, parameters: Arguments, client: Session): Reply | Promise<Reply>;
@@ -58,8 +59,11 @@ export function pairs(client: Session, items: readonly (readonly Reply[])[]): Re
   return client.protocol === 3 ? items : items.flat();
 }
 
-export function countIn(argument: Uint8Array): number {
-  const count = integerIn(argument);
+/** Read the optional count of a command such as SPOP. Returns null if the client has given none. */
+export function countIn([given, ...rest]: Arguments): number | null {
+  if (rest.length > 0) throw new ReplyError(SYNTAX_ERROR);
+  if (given === undefined) return null;
+  const count = integerIn(given);
   if (count < 0) throw new ReplyError("ERR value is out of range, must be positive");
   return count;
 }
@@ -102,11 +106,8 @@ export function scanning(summary: string, shown: (item: Item) => readonly Reply[
   return {
     arity: -3,
     summary,
-    async run(collection, [given, ...options], { server: { cursors } }) {
-      const cursor = integerIn(given, "ERR invalid cursor");
-      if (cursor < 0) throw new ReplyError("ERR invalid cursor");
-      const { pattern, most } = scanOptionsIn(options, ["match", "count"]);
-      if (most < 1) throw new ReplyError(SYNTAX_ERROR);
+    async run(collection, parameters, { server: { cursors } }) {
+      const { cursor, pattern, most } = scanIn(parameters, ["match", "count"]);
       const { items, next } = await collection.page(cursors.placeOf(cursor)?.after ?? null, most);
       if (cursor === 0 && items.length === 0 && next === null) await collection.checkType();
       const following = next === null ? 0 : cursors.cursorOf({ partition: 0, after: next });

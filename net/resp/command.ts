@@ -105,8 +105,10 @@ export function integerIn(argument: Uint8Array | undefined, message: string = NO
 /** The pattern that matches every key. */
 export const EVERY_KEY: Uint8Array = encodeUtf8("*");
 
-/** Read the options of SCAN and similar commands. `known`: the options that the command has. */
-export function scanOptionsIn(options: Arguments, known: readonly string[]) {
+/** Read the cursor and the options of SCAN and similar commands. `known`: the options that the command has. */
+export function scanIn([given, ...options]: Arguments, known: readonly string[]) {
+  const cursor = integerIn(given, "ERR invalid cursor");
+  if (cursor < 0) throw new ReplyError("ERR invalid cursor");
   let pattern = EVERY_KEY;
   let most = MOST_LISTED; // the default of Redis, 10, would take many more messages between nodes
   let type: string | null = null;
@@ -118,5 +120,6 @@ export function scanOptionsIn(options: Arguments, known: readonly string[]) {
     else if (option === "count") most = integerIn(value);
     else type = word(value);
   }
-  return { pattern, most, type };
+  if (most < 1) throw new ReplyError(SYNTAX_ERROR);
+  return { cursor, pattern, most, type };
 }

@@ -87,7 +87,11 @@ export class CommandReader {
   /** Record that `count` bytes were written to the start of {@link CommandReader.space}. */
   fed(count: number): void {
     this.#end += count;
-    if (this.#end === this.#bytes.length && this.#at === 0 && this.#end < LARGEST_BUFFER_BYTES) this.#grow();
+    if (this.#end === this.#bytes.length && this.#at === 0 && this.#end < LARGEST_BUFFER_BYTES) {
+      const larger = new Uint8Array(4 * this.#bytes.length);
+      larger.set(this.#bytes);
+      this.#bytes = larger;
+    }
   }
 
   /** Returns the name and the arguments of the next command; null if more bytes are needed. @throws {ProtocolError} */
@@ -194,12 +198,6 @@ export class CommandReader {
     if (/ HTTP\/\d/.test(line)) throw new ProtocolError("this port speaks the Redis protocol, not HTTP");
     return splitLine(line).map((text) => Uint8Array.from(text, (character) => character.charCodeAt(0)));
   }
-
-  #grow(): void {
-    const larger = new Uint8Array(4 * this.#bytes.length);
-    larger.set(this.#bytes);
-    this.#bytes = larger;
-  }
 }
 
 const ESCAPES: Readonly<Record<string, string>> = { n: "\n", r: "\r", t: "\t", b: "\b", a: "\x07" };
@@ -218,18 +216,16 @@ function splitLine(line: string): string[] {
     const found = pattern.exec(line);
     if (found === null) throw new ProtocolError("unbalanced quotes in request");
     const [, double, single, bare] = found;
-    parts.push(
-      double !== undefined
-        ? double.replaceAll(
-          /\\(?:x([\da-f]{2})|(.))/gi,
-          (_, hex, one) => hex === undefined ? ESCAPES[one] ?? one : String.fromCharCode(parseInt(hex, 16)),
-        )
-        : single !== undefined
-        ? single.replaceAll("\\'", "'")
-        : bare!,
-    );
+    if (double !== undefined) parts.push(unescaped(double));
+    else parts.push(single?.replaceAll("\\'", "'") ?? bare!);
   }
   return parts;
+}
+
+function unescaped(text: string): string {
+  return text.replaceAll(/\\(?:x([\da-f]{2})|(.))/gi, (_, hex, one) => {
+    return hex === undefined ? ESCAPES[one] ?? one : String.fromCharCode(parseInt(hex, 16));
+  });
 }
 
 export function latin1(bytes: Uint8Array): string {

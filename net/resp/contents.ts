@@ -6,7 +6,7 @@
 import { equalBytes } from "../../actors/runtime/bytes.ts";
 import { type Change, expiryOf } from "../../actors/lead/change.ts";
 import type { SiblingValue } from "../../actors/objects/object.ts";
-import { Collection, collectionsOf, type CollectionType, firstItem, type Item } from "./collection.ts";
+import { Collection, type CollectionType, firstItem, type Item, TYPE_NAMES } from "./collection.ts";
 import { gather } from "./gather.ts";
 import type { Session } from "./session.ts";
 import { change, read, remove } from "./store.ts";
@@ -30,7 +30,8 @@ async function someItem(
 ): Promise<boolean> {
   if (await firstItem(client, key) === null) return false;
   let isAny = false;
-  for (const collection of collectionsOf(client, key)) {
+  for (const type of TYPE_NAMES) {
+    const collection = new Collection(client, key, type);
     for await (const items of collection.pages()) {
       const answers = await gather(items, (item) => task(item, collection));
       isAny ||= answers.includes(true);

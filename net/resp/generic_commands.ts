@@ -48,22 +48,17 @@ export const GENERIC: Commands = {
     "Returns string, hash, set, zset, items (of other denamo clients), or none if the key does not exist.",
     async (client, [key]) => (await find(client, key!))?.type ?? "none",
   ),
-  rename: {
-    arity: 3,
-    keys: TWO_KEYS,
-    isWrite: true,
-    summary: "Gives a value another key. If it fails, both keys may exist, but never neither.",
-    async run(client, names) {
-      await rename(client, names, true);
-      return "OK";
-    },
-  },
-  renamenx: {
-    arity: 3,
-    keys: TWO_KEYS,
-    isWrite: true,
-    summary: "Like RENAME, if the new key does not exist.",
-    run: async (client, names) => Number(await rename(client, names, false)),
-  },
+  rename: writes(
+    3,
+    "Gives a value another key. If it fails, both keys may exist, but never neither.",
+    (client, names) => rename(client, names, true).then(() => "OK"),
+    TWO_KEYS,
+  ),
+  renamenx: writes(
+    3,
+    "Like RENAME, if the new key does not exist.",
+    (client, names) => rename(client, names, false).then(Number),
+    TWO_KEYS,
+  ),
   copy: writes(-3, "Copies a value to another key.", copyCommand, TWO_KEYS),
 };

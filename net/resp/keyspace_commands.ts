@@ -3,16 +3,15 @@
 import { type ListedKey, MOST_LISTED, type Place } from "../../actors/listing/protocol.ts";
 import { storedKeyOf } from "../../actors/objects/stored_key.ts";
 import { partitionOf } from "../../actors/ring_manager/ring.ts";
-import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import {
   type Arguments,
+  type Command,
   type Commands,
   EVERY_KEY,
-  integerIn,
   keyless,
   patternIn,
-  scanOptionsIn,
+  scanIn,
   SYNTAX_ERROR,
   word,
 } from "./command.ts";
@@ -21,7 +20,7 @@ import { removeKey } from "./contents.ts";
 import { ARGUMENT_OVERHEAD_BYTES } from "./command_reader.ts";
 import { gather } from "./gather.ts";
 import { matches, prefixOf } from "./glob.ts";
-import { type Reply, ReplyError } from "./reply.ts";
+import { bulk, type Reply, ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
 import { remove, resultOf } from "./store.ts";
 
@@ -87,18 +86,15 @@ async function removeAll(client: Session, options: Arguments): Promise<Reply> {
   return "OK";
 }
 
-async function scan(client: Session, [given, ...options]: Arguments): Promise<Reply> {
-  const cursor = integerIn(given, "ERR invalid cursor");
-  const { pattern, most, type } = scanOptionsIn(options, ["match", "count", "type"]);
-  if (cursor < 0) throw new ReplyError("ERR invalid cursor");
-  if (most < 1) throw new ReplyError(SYNTAX_ERROR);
+async function scan(client: Session, parameters: Arguments): Promise<Reply> {
+  const { cursor, pattern, most, type } = scanIn(parameters, ["match", "count", "type"]);
   const { cursors } = client.server;
   const { keys, next } = await page(client, pattern, cursors.placeOf(cursor), Math.min(most, MOST_LISTED));
   const following = next === null ? 0 : cursors.cursorOf(next);
   const typed = keys.filter(({ itemType }) =>
     type === null || type === (itemType === undefined ? "string" : typeOf(itemType))
   );
-  return [encodeUtf8(String(following)), typed.map(({ key }) => key)];
+  return [bulk(String(following)), typed.map(({ key }) => key)];
 }
 
 /** Returns a random key from the first page of a random partition. Empty partitions are skipped. */
@@ -112,26 +108,19 @@ async function randomKey(client: Session): Promise<Reply> {
   return null;
 }
 
+function alone(arity: number, summary: string, run: Command["run"]): Command {
+  return { arity, runsAlone: true, summary, run };
+}
+
 export const KEYSPACE: Commands = {
   scan: keyless(
     -2,
     "Returns some keys of the whole cluster, and a cursor for the next call. Options: MATCH, COUNT, TYPE.",
     scan,
   ),
-  keys: { arity: 2, runsAlone: true, summary: "Returns all keys that match a pattern.", run: keys },
-  dbsize: {
-    arity: 1,
-    runsAlone: true,
-    summary: "Returns the number of keys. If there are very many, it is an estimate.",
-    run: size,
-  },
+  keys: alone(2, "Returns all keys that match a pattern.", keys),
+  dbsize: alone(1, "Returns the number of keys. If there are very many, it is an estimate.", size),
   randomkey: keyless(1, "Returns a random key.", randomKey),
-  flushdb: {
-    arity: -1,
-    isWrite: true,
-    runsAlone: true,
-    summary: "Deletes all keys that it finds.",
-    run: removeAll,
-  },
-  flushall: { arity: -1, isWrite: true, runsAlone: true, summary: "The same as FLUSHDB.", run: removeAll },
+  flushdb: { ...alone(-1, "Deletes all keys that it finds.", removeAll), isWrite: true },
+  flushall: { ...alone(-1, "The same as FLUSHDB.", removeAll), isWrite: true },
 };

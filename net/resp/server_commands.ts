@@ -64,12 +64,8 @@ const CONFIG = {
 
 function config(_: Session, patterns: Arguments): Reply {
   const wanted = patterns.map((pattern) => bulk(latin1(patternIn(pattern)).toLowerCase()));
-  return fields(
-    Object.fromEntries(
-      Object.entries(CONFIG).filter(([name]) => wanted.some((pattern) => matches(pattern, bulk(name))))
-        .map(([name, value]) => [name, bulk(value)]),
-    ),
-  );
+  const settings = Object.entries(CONFIG).map(([name, value]) => [bulk(name), bulk(value)] as const);
+  return new Map(settings.filter(([name]) => wanted.some((pattern) => matches(pattern, name))));
 }
 
 /** Returns a command as COMMAND INFO describes it. */
@@ -114,6 +110,11 @@ const COMMAND: Commands = {
   }),
 };
 
+function time({ server }: Session): Reply {
+  const nowMs = server.wallMs();
+  return [Math.floor(nowMs / 1_000), Math.floor(nowMs % 1_000 * 1_000)].map((part) => bulk(String(part)));
+}
+
 export const SERVER: Commands = {
   command: {
     ...container("command", "Describes the commands.", COMMAND),
@@ -125,14 +126,7 @@ export const SERVER: Commands = {
     get: keyless(-3, "Returns the settings whose names match.", config),
   }),
   role: keyless(1, "Returns master: every node takes writes.", () => [bulk("master"), 0, []]),
-  time: keyless(
-    1,
-    "Returns the time of the cluster: seconds since 1970, and microseconds.",
-    ({ server }) => {
-      const nowMs = server.wallMs();
-      return [Math.floor(nowMs / 1_000), Math.floor(nowMs % 1_000 * 1_000)].map((part) => bulk(String(part)));
-    },
-  ),
+  time: keyless(1, "Returns the time of the cluster: seconds since 1970, and microseconds.", time),
   module: container("module", "Lists modules.", {
     list: keyless(2, "Returns an empty list.", () => []),
   }),

@@ -17,7 +17,7 @@ import {
   taken,
   writing,
 } from "./collection_commands.ts";
-import { ALL_KEYS, type Arguments, type Command, type Commands, SYNTAX_ERROR } from "./command.ts";
+import { ALL_KEYS, type Arguments, type Command, type Commands } from "./command.ts";
 import { ARGUMENT_OVERHEAD_BYTES } from "./command_reader.ts";
 import { MOST_KEYS } from "./gather.ts";
 import { type Reply, ReplyError } from "./reply.ts";
@@ -27,11 +27,10 @@ const NO_VALUE = new Uint8Array(0);
 
 const exists = (member: SiblingValue | null) => Number(member !== null);
 
-async function pop(set: Collection, [countText, ...rest]: Arguments, client: Session): Promise<Reply> {
-  if (rest.length > 0) throw new ReplyError(SYNTAX_ERROR);
-  const count = countText === undefined ? 1 : countIn(countText);
-  const members = (await taken(set, shuffled(await set.all(), client), count)).map(({ name }) => name);
-  return countText === undefined ? members[0] ?? null : new Set<Reply>(members);
+async function pop(set: Collection, parameters: Arguments, client: Session): Promise<Reply> {
+  const count = countIn(parameters);
+  const members = (await taken(set, shuffled(await set.all(), client), count ?? 1)).map(({ name }) => name);
+  return count === null ? members[0] ?? null : new Set<Reply>(members);
 }
 
 /** Make a command that combines several sets. Members are compared as hex: a JavaScript `Set` cannot compare bytes. */

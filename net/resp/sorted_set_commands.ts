@@ -124,12 +124,11 @@ function popping(summary: string, isReverse: boolean): CollectionCommand {
     isWrite: true,
     readsAll: true,
     summary,
-    async run(set, [countText, ...rest], client) {
-      if (rest.length > 0) throw new ReplyError(SYNTAX_ERROR);
-      const most = countText === undefined ? 1 : countIn(countText);
+    async run(set, parameters, client) {
+      const most = countIn(parameters);
       const members = await sorted(set);
-      const found = await taken(set, isReverse ? members.toReversed() : members, most);
-      if (countText !== undefined) return withScores(client, found);
+      const found = await taken(set, isReverse ? members.toReversed() : members, most ?? 1);
+      if (most !== null) return withScores(client, found);
       return found.flatMap(({ name, score }) => [name, new Double(score)]);
     },
   };

@@ -2,7 +2,6 @@
 
 import type { Failure } from "../../actors/coordinator/protocol.ts";
 import type { Change, Expiry } from "../../actors/lead/change.ts";
-import type { ChangeOutcome } from "../../actors/lead/protocol.ts";
 import { youngest } from "../../actors/objects/conflicts.ts";
 import type { SiblingValue } from "../../actors/objects/object.ts";
 import { storedKeyOf } from "../../actors/objects/stored_key.ts";
@@ -101,10 +100,6 @@ export async function remove(client: Session, key: Uint8Array): Promise<boolean>
 }
 
 /** Run a read-modify-write on a key, such as an increment or a conditional write; see `actors/lead/lead.ts`. */
-export function change(
-  client: Session,
-  key: Uint8Array,
-  change: Change,
-): Promise<Extract<ChangeOutcome, { ok: true }>> {
+export function change(client: Session, key: Uint8Array, change: Change) {
   return written(client, client.server.requests.change(client.user, storedKeyOf(key), change));
 }

@@ -77,11 +77,7 @@ async function getRange(client: Session, [key, first, last]: Arguments): Promise
   return found === null ? new Uint8Array(0) : part(found.value, from, to);
 }
 
-function getAll(client: Session, keys: Arguments): Promise<Reply> {
-  return gather(keys, (key) => get(client, key));
-}
-
-async function pairs(client: Session, items: Arguments): Promise<Reply> {
+async function setAll(client: Session, items: Arguments): Promise<Reply> {
   if (items.length % 2 > 0) throw new ReplyError("ERR wrong number of arguments for 'mset' command");
   const places = Array.from({ length: items.length / 2 }, (_, index) => 2 * index);
   // If a key is given twice, the last value counts.
@@ -121,7 +117,7 @@ export const STRINGS: Commands = {
   mget: reads(
     -2,
     "Returns the values of several keys. It is several GETs, not a snapshot.",
-    getAll,
+    (client, keys) => gather(keys, (key) => get(client, key)),
     ALL_KEYS,
   ),
   strlen: reads(2, "Returns the size of a value.", async (client, [key]) => {
@@ -139,7 +135,7 @@ export const STRINGS: Commands = {
   mset: writes(
     -3,
     "Sets several keys. It is several SETs: some may succeed although others fail.",
-    pairs,
+    setAll,
     [1, -1, 2],
   ),
   setnx: writes(3, "Sets a key if it does not exist.", async (client, [key, value]) => {
@@ -174,7 +170,7 @@ export const STRINGS: Commands = {
   ),
   incr: adding(2, "Adds 1 to the integer that the value contains. Returns the sum.", () => 1n),
   decr: adding(2, "Subtracts 1 from the integer that the value contains.", () => -1n),
-  incrby: adding(3, "Adds an integer of 64 bits.", (amount) => int64Argument(amount)),
+  incrby: adding(3, "Adds an integer of 64 bits.", int64Argument),
   decrby: adding(3, "Subtracts an integer of 64 bits.", (given) => {
     const amount = int64Argument(given);
     if (amount === SMALLEST) throw new ReplyError("ERR decrement would overflow");
