@@ -129,7 +129,7 @@ function isMarked({ kind }) {
   return kind !== "problem";
 }
 
-/** `uPlot` draws the chart, and this function only hands over what has changed. */
+/** The library `uPlot` draws the chart. This component only passes it the new data. */
 function Chart({ chart, samples, news, range, onChoose, onPoint }) {
   const place = useRef(null);
   const plot = useRef(null);

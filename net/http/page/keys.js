@@ -30,7 +30,7 @@ export function upToDate(replicas) {
   );
 }
 
-/** How many keys are suggested, and how long the reader must pause before that. */
+/** How many keys the search field suggests, and how long after the last keystroke it asks for them. */
 const MOST_KNOWN = 10, PAUSE_MS = 250;
 
 export function Keys({ marks, found, onFound, onPoint }) {
@@ -102,7 +102,7 @@ async function valuesOf(name) {
 
 const ITEMS = { hash: "a hash", set: "a set", sortedSet: "a sorted set", items: "a list of items" };
 
-/** The type of a key's items, such as `hash`; null if it has none. In its partition, the key comes first. */
+/** The type of a key's items, such as `hash`; null if it has none. A listing with the key as prefix begins with it. */
 async function itemsOf(name, partition) {
   const { keys: [first] } = await ask(
     `keys?limit=1&timeout=1000&cursor=${partition}&prefix=${keyPath(name)}`,

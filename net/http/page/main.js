@@ -28,7 +28,7 @@ function Page() {
       overview(now) {
         setOverview(now);
         const { atMs: nowMs } = now.sample;
-        // The first overview after a connection may be in the past already.
+        // After a connection, the history may already contain the first overview. Do not add it twice.
         const isEarlier = ({ atMs }) => atMs < nowMs && atMs > nowMs - PAST_MS;
         setPast(({ samples, news }) => ({
           samples: [...samples.filter(isEarlier), now.sample],

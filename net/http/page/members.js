@@ -4,14 +4,14 @@ import { html, useEffect, useRef, useState } from "./preact.js";
 import { ask } from "./api.js";
 import { Mark } from "./ring.js";
 import { compare } from "./ring_shape.js";
-import { Command, More } from "./verdict.js";
+import { Command, useFew } from "./verdict.js";
 import { counted, duration, number, sentence, size } from "./words.js";
 
 /** How many members are shown at first. */
 const FEW = 12;
 const STATES = { alive: "alive", suspect: "does not answer", down: "down" };
 
-/** The columns with figures. `figure` returns that of a member, and `text` shows it. */
+/** The columns with figures. `figure` returns a member's number, and `text` formats it. */
 const COLUMNS = [
   { name: "Keys", meaning: "Keys that it holds", figure: ({ summary }) => summary.keys, text: number },
   { name: "Disk", meaning: "The size of its store", figure: ({ summary }) => summary.diskBytes, text: size },
@@ -50,10 +50,8 @@ export function Members({ overview, marks, pointed, onPoint, plan, onPlan }) {
   const { members, node } = overview;
   const [order, setOrder] = useState({ column: null, isUp: false });
   const [wanted, setWanted] = useState("");
-  const [isWhole, setWhole] = useState(false);
   const found = members.filter(({ address, zone }) => `${address} ${zone}`.includes(wanted.trim()));
-  const sorted = sort(found, order);
-  const shown = isWhole ? sorted : sorted.slice(0, FEW);
+  const [shown, more] = useFew(sort(found, order), FEW, "member");
   const sortBy = (column) => setOrder({ column, isUp: order.column === column && !order.isUp });
   return html`
     <section class="members" aria-labelledby="members">
@@ -88,11 +86,8 @@ export function Members({ overview, marks, pointed, onPoint, plan, onPlan }) {
           )}
         </tbody>
       </table>
-      ${sorted.length === 0 && html`<p>No member has “${wanted}” in its address or zone.</p>`}
-      ${sorted.length > FEW && html`
-        <${More} all=${counted(sorted.length, "member")} few=${FEW}
-          isWhole=${isWhole} onChange=${setWhole} />
-      `}
+      ${found.length === 0 && html`<p>No member has “${wanted}” in its address or zone.</p>`}
+      ${more}
     </section>
   `;
 }
@@ -157,7 +152,7 @@ function Plan({ plan, members, onPlan }) {
   const needsNode = kind === "join" || kind === "replace";
   const query = new URLSearchParams({ ...member && { node: member }, ...needsNode && { address } });
   const path = `members/${kind}?${query}`;
-  /** The path of the plan that is wanted now; null after the panel was closed. Other plans that arrive are dropped. */
+  /** The path of the latest request for a plan; null after the panel was closed. Older answers are dropped. */
   const latest = useRef(null);
   latest.current = path;
   const onAddress = ({ target }) => {

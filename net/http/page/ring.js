@@ -7,7 +7,7 @@ import { counted, size } from "./words.js";
 
 /** Up to this many members, each has its own colour and letter. In a larger cluster, each zone has a colour. */
 const MOST_COLOURS = 8;
-/** If there are more chords, they are drawn as thin lines. */
+/** A chord is an arrow between two members. If there are more chords than this, they are drawn as thin lines. */
 const MOST_CHORDS = 16;
 const LABEL_RADIUS = 213;
 
@@ -42,8 +42,8 @@ export function copiesInWords({ members, owners }, away) {
 }
 
 /**
- * Draw the ring. `change` is the membership change under way, and `plan` one that nobody has made yet. `found` is the
- * key that was looked up, and `pointed` the id of the member that the reader points at.
+ * Draw the ring. `change` is the membership change under way, and `plan` is a change that is only planned. `found` is
+ * the key that was looked up, and `pointed` is the id of the member under the pointer.
  */
 export function Ring({ ring, marks, members, change, plan, found, pointed, onPoint }) {
   const arcs = useMemo(() => arcsOf(ring), [ring]);

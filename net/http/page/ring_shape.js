@@ -18,7 +18,7 @@ const OUTER = 196;
 const FIRST_BAND = 22;
 const FURTHER_BAND = 9;
 const BAND_GAP = 2;
-/** The part of the circle that is left free between the arcs, and the most that stands between two of them. */
+/** All gaps between the arcs take at most the share `FREE` of the circle. One gap has at most `MOST_GAP` radians. */
 const FREE = 0.12;
 const MOST_GAP = 0.035;
 

@@ -1,21 +1,20 @@
 /** Lists the changes in the cluster, the newest first. */
 
 import { html, useState } from "./preact.js";
-import { More } from "./verdict.js";
-import { clock, counted, sentence } from "./words.js";
+import { useFew } from "./verdict.js";
+import { clock, sentence } from "./words.js";
 
 /** How many events are shown at first. */
 const FEW = 12;
-/** The symbols of changes for the better, for the worse, and of others. The charts have them, too. */
+/** The symbols for good, bad and neutral changes. The charts use them, too. */
 export const SYMBOLS = new Map([[true, "▲"], [false, "▼"], [null, "◆"]]);
 const TONES = new Map([[true, "good"], [false, "bad"], [null, "plain"]]);
 
 export function Story({ news, sinceMs }) {
   const [wanted, setWanted] = useState("");
-  const [isWhole, setWhole] = useState(false);
   const found = news.filter(({ text }) => text.toLowerCase().includes(wanted.trim().toLowerCase()))
     .toReversed();
-  const shown = isWhole ? found : found.slice(0, FEW);
+  const [shown, more] = useFew(found, FEW, "change");
   return html`
     <section class="story" aria-labelledby="story">
       <header>
@@ -35,10 +34,7 @@ export function Story({ news, sinceMs }) {
           `
         )}
       </ol>
-      ${found.length > FEW && html`
-        <${More} all=${counted(found.length, "change")} few=${FEW}
-          isWhole=${isWhole} onChange=${setWhole} />
-      `}
+      ${more}
     </section>
   `;
 }

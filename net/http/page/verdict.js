@@ -26,7 +26,7 @@ export function Severity({ severity }) {
   `;
 }
 
-/** The commands in the help for problems that this page can carry out itself. */
+/** The help for a problem suggests commands. This page can carry out these commands itself. */
 const ACTIONS = [
   { pattern: /^denamo force-remove (\S+)/, label: "Plan its removal", plan: "force-remove" },
   { pattern: /^denamo cancel\b/, label: "Cancel the change", path: "members/cancel" },
@@ -47,10 +47,9 @@ const FEW = 3;
 
 export function Verdict({ overview, ring, onPlan }) {
   const { severity, problems, members, change, sample: { atMs: nowMs } } = overview;
-  const [isWhole, setWhole] = useState(false);
   const away = new Set(members.filter(({ liveness }) => liveness !== "alive").map(({ id }) => id));
   const copies = ring === null ? "" : copiesInWords(ring, away);
-  const shown = isWhole ? problems : problems.slice(0, FEW);
+  const [shown, more] = useFew(problems, FEW, "problem");
   const alive = members.length - away.size;
   const all = members.length;
   const healthy = all === 1 ? "The only member is alive." : `All ${all} members are alive.`;
@@ -65,18 +64,17 @@ export function Verdict({ overview, ring, onPlan }) {
           return html`<${Problem} key=${key} ...${{ problem, nowMs, alive, onPlan }} />`;
         })}
       </ol>
-      ${problems.length > FEW && html`
-        <${More} all=${counted(problems.length, "problem")} few=${FEW}
-          isWhole=${isWhole} onChange=${setWhole} />
-      `}
+      ${more}
     </section>
   `;
 }
 
-/** Shows the whole list, or only its beginning again. */
-export function More({ all, few, isWhole, onChange }) {
-  return html`<button class="plain more" onClick=${() => onChange(!isWhole)}>
-    ${isWhole ? `Show only ${few}` : `Show all ${all}`}</button>`;
+/** Cuts a list to its first `few` items. Returns the items to show, and a button that shows all or cuts again. */
+export function useFew(items, few, noun) {
+  const [isWhole, setWhole] = useState(false);
+  const button = html`<button class="plain more" onClick=${() => setWhole(!isWhole)}>
+    ${isWhole ? `Show only ${few}` : `Show all ${counted(items.length, noun)}`}</button>`;
+  return [isWhole ? items : items.slice(0, few), items.length > few && button];
 }
 
 /** The problems of the whole cluster. All others belong to the members that report them. */
@@ -115,7 +113,7 @@ function Help({ help: { purpose, command }, onPlan }) {
   `;
 }
 
-/** A button that changes something at once, and then says how it went. */
+/** A button that makes a change without showing a plan, and then shows the outcome. */
 function Act({ label, path }) {
   const [outcome, setOutcome] = useState("");
   const act = async () => {
