@@ -10,6 +10,7 @@
  *   a part of `evil.example`, and lets the page read everything. So the `Host` header must name this node.
  */
 
+import type { Access } from "../../actors/access/access.ts";
 import type { User } from "../../actors/access/users.ts";
 import { decodeUtf8Strict } from "../../actors/runtime/bytes.ts";
 import type { Log } from "../../actors/runtime/environment.ts";
@@ -20,9 +21,7 @@ export interface Admission {
   readonly hasSecret: boolean;
   /** The host names that are accepted in the `Host` header, in addition to IP addresses and `localhost`. */
   readonly names: readonly string[];
-  logIn(name: string, password: string): User | null;
-  /** Returns false if a user was changed or removed after logging in. */
-  isCurrent(user: User): boolean;
+  readonly access: Pick<Access, "logIn" | "isCurrent">;
   readonly log: Log;
 }
 
@@ -51,7 +50,7 @@ export function admit(request: HttpRequest, admission: Admission): User | null {
     throw refusal("forbidden", "other machines need a user, and only a cluster with a secret has users");
   }
   const login = readBasic(authorization);
-  const user = login && admission.logIn(login.name, login.password);
+  const user = login && admission.access.logIn(login.name, login.password);
   if (user !== null) return user;
   if (login !== null) {
     const what = { audit: "refusal", remote: request.remote, code: "stranger" };

@@ -23,7 +23,10 @@ const { environment: { log }, lines } = fake();
 const closed = sender(WHO, {
   hasSecret: true,
   log,
-  logIn: (name, password) => name === "ann" && password === "pass:word" ? ANN : null,
+  access: {
+    logIn: (name, password) => name === "ann" && password === "pass:word" ? ANN : null,
+    isCurrent: () => true,
+  },
 });
 
 const basic = (text: string) => ({ authorization: `Basic ${btoa(text)}` });
@@ -104,7 +107,10 @@ Deno.test("if a user is changed or removed, no more events are sent to this user
       });
     },
   });
-  const follow = sender([events], { hasSecret: true, logIn: () => ANN, isCurrent: () => isCurrent });
+  const follow = sender([events], {
+    hasSecret: true,
+    access: { logIn: () => ANN, isCurrent: () => isCurrent },
+  });
   const { begin } = await follow("GET", "/events", { headers: basic("ann:pass:word") });
   const heard: string[] = [];
   begin!((text) => void heard.push(text));

@@ -18,7 +18,7 @@ import { contentTypeOf, contextOf, READ_TERMS, shownValues, termsOf, WRITE_TERMS
 import { type HttpRequest, NO_MEMORY, refusal, shownFailure } from "./message.ts";
 import { JSON_BYTES, readJson } from "./node_routes.ts";
 import { type Route, route } from "./route.ts";
-import { answerOf, MOST_OPERATIONS, refTo } from "./openapi.ts";
+import { answerOf, jsonOf, MOST_OPERATIONS } from "./openapi.ts";
 
 /** How many keys one batch reads or writes at the same time. */
 const AT_ONCE = 16;
@@ -50,7 +50,7 @@ export function batchRoute(requests: Pick<Requests, "get" | "put">): Route {
       "the same key are made in their order, and all others at the same time. The answer has one result " +
       "for each operation.",
     query: { ...READ_TERMS, ...WRITE_TERMS },
-    body: { description: "The operations.", content: { "application/json": refTo("Operations") } },
+    body: { description: "The operations.", content: jsonOf("Operations") },
     answers: answerOf("Results"),
     async answer({ request, user, query: { r, w, ...both } }) {
       const operations = operationsIn(await readJson(request));

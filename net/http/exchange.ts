@@ -3,7 +3,7 @@ import type { TLSSocket } from "node:tls";
 import { ByteWriter } from "../../actors/runtime/byte_writer.ts";
 import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
 import { isLoopback } from "../../actors/runtime/address.ts";
-import { type HttpAnswer, type HttpRequest, NO_MEMORY, refusal } from "./message.ts";
+import { type HttpAnswer, HttpError, type HttpRequest, NO_MEMORY, refusal } from "./message.ts";
 
 /**
  * Returns why a proxy and this node could disagree about where a request ends; null if they cannot. Attackers use such
@@ -67,12 +67,10 @@ export function requestOf(
           if (sizeBytes <= mostBytes && hold(part.length)) return body.bytes(part);
           message.off("data", onData);
           body = new ByteWriter();
-          const tooLarge = `the ${name} has more than ${mostBytes} bytes, which is the limit`;
-          reject(
-            sizeBytes > mostBytes
-              ? refusal("too-large", tooLarge)
-              : refusal(NO_MEMORY.code, NO_MEMORY.message),
-          );
+          if (sizeBytes <= mostBytes) reject(new HttpError(NO_MEMORY));
+          else {reject(
+              refusal("too-large", `the ${name} has more than ${mostBytes} bytes, which is the limit`),
+            );}
         };
         message.on("data", onData);
         message.once("end", () => resolve(body.result));

@@ -58,18 +58,16 @@ export function http(options: HttpActorOptions): ActorSpec<HttpProtocol> {
     reentrant: true,
     start(context) {
       const operator = context.ref<OperatorProtocol>("operator");
+      const { clock, random } = context.environment;
       const requests = new Requests(context, new ContextSeal(sealKeys), figures);
-      const { delays, stop } = measureDelays(context.environment.clock);
+      const { delays, stop } = measureDelays(clock);
       context.onStop(stop);
       const operators = new Operators(context, (user) => access.isCurrent(user));
       const slow = new SlowRequests(context);
       const verdict = () => operator.ask("health", {}, ASK);
-      const recentVerdict = cached(context.environment.clock, RECENT_MS, verdict);
-      const recentMetrics = cached(
-        context.environment.clock,
-        RECENT_MS,
-        async () => metricsText(nodeMetrics(await operator.ask("status", {}, ASK))),
-      );
+      const recentVerdict = cached(clock, RECENT_MS, verdict);
+      const metrics = async () => metricsText(nodeMetrics(await operator.ask("status", {}, ASK)));
+      const recentMetrics = cached(clock, RECENT_MS, metrics);
       const watcher = new Watcher(operator);
       const api: readonly Route[] = [
         ...monitoringRoutes({
@@ -77,7 +75,7 @@ export function http(options: HttpActorOptions): ActorSpec<HttpProtocol> {
           onlyCertified: authority !== undefined,
           metrics: async () => await recentMetrics() + metricsText(portMetrics(figures, delays)),
         }),
-        ...keyRoutes(requests, context.environment.random),
+        ...keyRoutes(requests, random),
         ...nodeRoutes(operators),
         ...memberRoutes(operators, address),
         listRoute(requests),
@@ -100,8 +98,7 @@ export function http(options: HttpActorOptions): ActorSpec<HttpProtocol> {
           return sealKeys().length > 0;
         },
         names,
-        logIn: (name, password) => access.logIn(name, password),
-        isCurrent: (user) => access.isCurrent(user),
+        access,
         log: context.log,
       };
       port.answer = (request) => answerTo(request, routes, admission);
@@ -148,7 +145,7 @@ export async function answerTo(
       ...answer,
       begin: (send) =>
         begin((text) => {
-          if (admission.isCurrent(user)) send(text);
+          if (admission.access.isCurrent(user)) send(text);
         }),
     };
   } catch (error) {

@@ -12,7 +12,7 @@ import type { HttpAnswer, HttpRequest } from "./message.ts";
 import { accepts, failed, json, matches, refusal, tagOf } from "./message.ts";
 import { flag, percentDecode, type ValuesOf, whole } from "./parameters.ts";
 import { type Call, type Content, type Route, route } from "./route.ts";
-import { refTo } from "./openapi.ts";
+import { jsonOf } from "./openapi.ts";
 
 export const TERMS = {
   timeout: whole(
@@ -47,7 +47,7 @@ const CONTEXT_ANSWER = {
 };
 const BINARY = "application/octet-stream";
 const JSON_TYPE = "application/json";
-const RAW = { "*/*": { type: "string", format: "binary" } };
+const BYTES = { type: "string", format: "binary" };
 
 /** The latest time that a JavaScript `Date` can have. */
 const LATEST_MS = 8.64e15;
@@ -105,7 +105,7 @@ export function keyRoutes(
       answers: {
         200: {
           description: "The value.",
-          content: { ...RAW, "application/json": refTo("Values") },
+          content: { "*/*": BYTES, ...jsonOf("Values") },
           headers: {
             ...CONTEXT_ANSWER,
             etag: "Changes with every write.",
@@ -114,16 +114,13 @@ export function keyRoutes(
         },
         300: {
           description: "Several values. With `Accept: multipart/mixed`, each is a part of the answer.",
-          content: {
-            "application/json": refTo("Values"),
-            "multipart/mixed": { type: "string", format: "binary" },
-          },
+          content: { ...jsonOf("Values"), "multipart/mixed": BYTES },
           headers: CONTEXT_ANSWER,
         },
         304: { description: "The value still has the entity tag in `If-None-Match`." },
         404: {
           description: "The key does not exist, or was deleted.",
-          content: { "application/json": refTo("Error") },
+          content: jsonOf("Error"),
           headers: CONTEXT_ANSWER,
         },
       },
@@ -140,7 +137,7 @@ export function keyRoutes(
       item: ITEM,
       query: { ...WRITE_TERMS, ttl: TTL },
       headers: WRITE_HEADERS,
-      body: { description: `The value, at most ${LIMITS.valueBytes} bytes.`, content: RAW },
+      body: { description: `The value, at most ${LIMITS.valueBytes} bytes.`, content: { "*/*": BYTES } },
       answers: WRITTEN,
       async answer(call) {
         const refused = refusalOf(call.user, "write", storedKeyOf(keyOf(call.item)));

@@ -1,12 +1,11 @@
 import { MOST_LISTED, type Place } from "../../actors/listing/protocol.ts";
 import { ITEM_TYPES } from "../../actors/objects/stored_key.ts";
-import { decodeUtf8 } from "../../actors/runtime/bytes.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import type { Requests } from "../requests.ts";
 import { shownBytes } from "../shown_bytes.ts";
 import { TERMS } from "./key_routes.ts";
 import { failed, json } from "./message.ts";
-import { bytes, type Parameter, whole } from "./parameters.ts";
+import { bytes, text, whole } from "./parameters.ts";
 import { type Route, route } from "./route.ts";
 import { answerOf } from "./openapi.ts";
 
@@ -32,12 +31,11 @@ export function readCursor(text: string): Place | undefined {
   }
 }
 
-const CURSOR: Parameter<Place> = {
-  description: "The `cursor` of the answer before. Default: begin a listing.",
-  schema: { type: "string" },
-  expected: "the cursor of an earlier answer",
-  read: (value) => readCursor(decodeUtf8(value)),
-};
+const CURSOR = text(
+  "the cursor of an earlier answer",
+  "The `cursor` of the answer before. Default: begin a listing.",
+  readCursor,
+);
 
 export function listRoute(requests: Pick<Requests, "list">): Route {
   return route("GET /v1/keys", {

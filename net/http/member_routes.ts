@@ -4,23 +4,16 @@
  */
 
 import type { MemberState, Planned, PreviewRequest } from "../../actors/operator/protocol.ts";
-import { decodeUtf8 } from "../../actors/runtime/bytes.ts";
 import { parseAddress } from "../../actors/runtime/address.ts";
 import { json } from "./message.ts";
 import { MEMBER, type Operators } from "./node_routes.ts";
-import { flag, type Parameters, required, whole } from "./parameters.ts";
+import { flag, type Parameters, required, text, whole } from "./parameters.ts";
 import { type Call, type Route, route } from "./route.ts";
 import { answerOf } from "./openapi.ts";
 
-const ADDRESS = required<string>({
-  description: "The address of the empty node.",
-  schema: { type: "string" },
-  expected: "host:port",
-  read(value) {
-    const address = decodeUtf8(value);
-    return parseAddress(address) === null ? undefined : address;
-  },
-});
+const ADDRESS = required(
+  text("host:port", "The address of the empty node.", (given) => parseAddress(given) ? given : undefined),
+);
 
 const COMMIT = {
   epoch: whole(

@@ -87,9 +87,11 @@ export function plain(body: string, status = 200): HttpAnswer {
 
 export class HttpError extends Error {
   override readonly name = "HttpError";
+  readonly answer: HttpAnswer;
 
-  constructor(readonly answer: HttpAnswer, message: string) {
-    super(message);
+  constructor(failure: ShownFailure, headers?: HttpAnswer["headers"]) {
+    super(failure.message);
+    this.answer = failed(failure, headers);
   }
 }
 
@@ -97,7 +99,7 @@ export const NO_MEMORY = definitely("overloaded", "this node has too many large 
 
 /** Returns the error for a request that this node refuses. The request has changed nothing. */
 export function refusal(code: string, message: string, headers?: HttpAnswer["headers"]): HttpError {
-  return new HttpError(failed({ code, message, definite: true }, headers), message);
+  return new HttpError({ code, message, definite: true }, headers);
 }
 
 const TAG_DIGITS = 24;

@@ -8,9 +8,9 @@ import { LIMITS } from "../../actors/runtime/limits.ts";
 import type { AskKind, Body, Protocol, Reply } from "../../actors/runtime/messages.ts";
 import { askAt, askOperator } from "../operator_requests.ts";
 import { ADMIN_REQUESTS } from "../wire/messages/admin.ts";
-import { failed, HttpError, type HttpRequest, json, refusal } from "./message.ts";
+import { HttpError, type HttpRequest, json, refusal } from "./message.ts";
 import { keyOf } from "./key_routes.ts";
-import { answerOf, MOST_OPERATIONS, refTo, type SCHEMAS } from "./openapi.ts";
+import { answerOf, jsonOf, MOST_OPERATIONS, type SCHEMAS } from "./openapi.ts";
 import { type Parameters, text, whole } from "./parameters.ts";
 import { type Call, type Route, route } from "./route.ts";
 
@@ -49,14 +49,9 @@ export class Operators {
       ? await askOperator(this.context, asked)
       : await askOperator(this.context, asked, (kind, body) =>
         askAt(this.context.environment, address, kind, body, timeoutMs));
-    if (!answer.ok) {
-      const definite = !isChange || NOT_DONE.includes(answer.code);
-      throw new HttpError(failed({ ...answer, definite }), answer.message);
-    }
+    if (!answer.ok) throw new HttpError({ ...answer, definite: !isChange || NOT_DONE.includes(answer.code) });
     const reply = answer.reply as Answered<K> | Refusal;
-    if ("ok" in reply && reply.ok === false) {
-      throw new HttpError(failed({ definite: true, ...reply }), reply.message);
-    }
+    if ("ok" in reply && reply.ok === false) throw new HttpError({ definite: true, ...reply });
     return reply as Answered<K>;
   }
 
@@ -74,9 +69,9 @@ export class Operators {
 const EXPLAIN_MS = LIMITS.defaultDeadlineMs / 2;
 
 export const MEMBER = text(
-  /^.{1,256}$/,
   "the id or the address of a member",
   "A member: its id, or its address (`host:port`).",
+  (name) => /^.{1,256}$/.test(name) ? name : undefined,
 );
 
 const AT = {
@@ -148,7 +143,7 @@ export function nodeRoutes(operators: Operators): readonly Route[] {
     route("PUT /v1/background", {
       summary: "Limit or pause background work",
       description: `The setting ends when the node restarts. ${ADMIN_ONLY}`,
-      body: { description: "The settings.", content: { "application/json": refTo("BackgroundSettings") } },
+      body: { description: "The settings.", content: jsonOf("BackgroundSettings") },
       answers: answerOf("Background"),
       async answer(call) {
         const set = await readJson(call.request);

@@ -26,12 +26,13 @@ function record(
   return { type: "object", properties: { ...required, ...optional }, required: Object.keys(required) };
 }
 
-export function refTo(name: keyof typeof SCHEMAS): Schema {
-  return { $ref: `#/components/schemas/${name}` };
+/** Describes a body that is JSON with the schema `name`. */
+export function jsonOf(name: keyof typeof SCHEMAS): Readonly<Record<string, Schema>> {
+  return { "application/json": { $ref: `#/components/schemas/${name}` } };
 }
 
 export function answerOf(name: keyof typeof SCHEMAS): Readonly<Record<number, Content>> {
-  return { 200: { description: "The answer.", content: { "application/json": refTo(name) } } };
+  return { 200: { description: "The answer.", content: jsonOf(name) } };
 }
 
 const bytes = (name: string, what: string) => ({
@@ -212,6 +213,7 @@ function operationOf(
   { isPublic, summary, description, path, item, query = {}, headers = {}, body, answers }: Route,
 ): Schema {
   const [, name] = /\{(.*)\}/.exec(path) ?? [];
+  const ofPath = name ? [{ name, in: "path", description: item, schema: string, required: true }] : [];
   const ofQuery = Object.entries(query).map(([name, { description, schema, isRequired = false }]) => (
     { name, in: "query", description, schema, required: isRequired }
   ));
@@ -222,20 +224,11 @@ function operationOf(
     summary,
     ...(description !== undefined && { description }),
     ...(!isPublic && { security: [{}, { user: [] }] }),
-    parameters: [
-      ...(name === undefined
-        ? []
-        : [{ name, in: "path", description: item, schema: string, required: true }]),
-      ...ofQuery,
-      ...ofHeaders,
-    ],
+    parameters: [...ofPath, ...ofQuery, ...ofHeaders],
     ...(body !== undefined && { requestBody: { ...contentOf(body), required: true } }),
     responses: {
       ...Object.fromEntries(Object.entries(answers).map(([status, answer]) => [status, contentOf(answer)])),
-      default: {
-        description: "The request failed.",
-        content: { "application/json": { schema: refTo("Error") } },
-      },
+      default: contentOf({ description: "The request failed.", content: jsonOf("Error") }),
     },
   };
 }

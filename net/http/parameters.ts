@@ -29,38 +29,30 @@ export type ValuesOf<P extends Parameters> =
   & { readonly [K in keyof P as P[K] extends { isRequired: true } ? K : never]: ValueOf<P[K]> }
   & { readonly [K in keyof P as P[K] extends { isRequired: true } ? never : K]?: ValueOf<P[K]> };
 
-export function whole(least: number, most: number, description: string): Parameter<number> {
-  return {
-    description,
-    schema: { type: "integer", minimum: least, maximum: most },
-    expected: `a whole number from ${least} to ${most}`,
-    read(value) {
-      const text = decodeUtf8Strict(value) ?? "";
-      const number = /^\d{1,16}$/.test(text) ? Number(text) : NaN;
-      return number >= least && number <= most ? number : undefined;
-    },
+/** Make a parameter whose value is UTF-8 text. `parse` returns undefined if the text is not allowed. */
+export function text<T>(
+  expected: string,
+  description: string,
+  parse: (text: string) => T | undefined,
+): Parameter<T> {
+  const read = (value: Uint8Array) => {
+    const decoded = decodeUtf8Strict(value);
+    return decoded === null ? undefined : parse(decoded);
   };
+  return { description, schema: { type: "string" }, expected, read };
+}
+
+export function whole(least: number, most: number, description: string): Parameter<number> {
+  const parameter = text(`a whole number from ${least} to ${most}`, description, (digits) => {
+    const number = /^\d{1,16}$/.test(digits) ? Number(digits) : NaN;
+    return number >= least && number <= most ? number : undefined;
+  });
+  return { ...parameter, schema: { type: "integer", minimum: least, maximum: most } };
 }
 
 export function flag(description: string): Parameter<boolean> {
-  return {
-    description,
-    schema: { type: "boolean" },
-    expected: "true or false",
-    read: (value) => ({ true: true, false: false })[decodeUtf8Strict(value) ?? ""],
-  };
-}
-
-export function text(pattern: RegExp, expected: string, description: string): Parameter<string> {
-  return {
-    description,
-    schema: { type: "string" },
-    expected,
-    read(value) {
-      const text = decodeUtf8Strict(value);
-      return text !== null && pattern.test(text) ? text : undefined;
-    },
-  };
+  const parameter = text("true or false", description, (word) => ({ true: true, false: false })[word]);
+  return { ...parameter, schema: { type: "boolean" } };
 }
 
 export function bytes(mostBytes: number, description: string): Parameter<Uint8Array> {

@@ -8,7 +8,7 @@ const KNOWN = {
   r: whole(1, 16, ""),
   strict: flag(""),
   prefix: bytes(3, ""),
-  node: required(text(/^n\d$/, "n and a digit", "")),
+  node: required(text("n and a digit", "", (name) => /^n\d$/.exec(name)?.[0])),
 };
 
 Deno.test("the query of an HTTP request is read, and the error for a wrong parameter names it", () => {

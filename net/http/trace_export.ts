@@ -7,7 +7,7 @@
  */
 
 import type { Clock, Connection, Log, Network, Timer } from "../../actors/runtime/environment.ts";
-import { decodeUtf8, encodeUtf8 } from "../../actors/runtime/bytes.ts";
+import { concatBytes, decodeUtf8, encodeUtf8 } from "../../actors/runtime/bytes.ts";
 import type { Attribute, Span, TraceExportStatus, Tracer } from "../../actors/runtime/tracing.ts";
 
 /** The address where Jaeger and OpenTelemetry's collector take traces by default. */
@@ -39,7 +39,11 @@ export class TraceExport {
   #dropped = 0;
 
   constructor(readonly options: TraceExportOptions) {
-    this.#url = endpointOf(options.endpoint);
+    const url = URL.parse(options.endpoint);
+    if (url?.protocol !== "http:") {
+      throw new RangeError(`tracing.endpoint: expected http://HOST:PORT/PATH, got ${options.endpoint}`);
+    }
+    this.#url = url;
     options.tracer.onSpan = (span) => this.#take(span);
   }
 
@@ -97,8 +101,8 @@ export class TraceExport {
         `content-length: ${body.length}`,
         "connection: close",
       ];
-      await writeAll(connection, encodeUtf8(`${head.join("\r\n")}\r\n\r\n`));
-      await writeAll(connection, body);
+      const bytes = concatBytes(encodeUtf8(`${head.join("\r\n")}\r\n\r\n`), body);
+      for (let at = 0; at < bytes.length;) at += await connection.write(bytes.subarray(at));
       const [, status] = /^HTTP\/1\.\d (\d{3})/.exec(await readLine(connection)) ?? [];
       if (status === undefined) throw new Error("the trace collector's answer is not HTTP");
       if (!status.startsWith("2")) {
@@ -109,16 +113,6 @@ export class TraceExport {
       connection.close();
     }
   }
-}
-
-/** Parse the collector's address. @throws {RangeError} if it is not an HTTP address */
-export function endpointOf(endpoint: string): URL {
-  if (URL.canParse(endpoint) && new URL(endpoint).protocol === "http:") return new URL(endpoint);
-  throw new RangeError(`tracing.endpoint: expected http://HOST:PORT/PATH, got ${endpoint}`);
-}
-
-async function writeAll(connection: Connection, bytes: Uint8Array): Promise<void> {
-  for (let at = 0; at < bytes.length;) at += await connection.write(bytes.subarray(at));
 }
 
 async function readLine(connection: Connection): Promise<string> {
@@ -140,7 +134,7 @@ const REQUESTS: ReadonlySet<string> = new Set(["read", "write", "read the replic
 const ERROR = 2;
 
 /** Encode the spans of one node as an OTLP `ExportTraceServiceRequest`. */
-export function otlp(spans: readonly Span[]): unknown {
+function otlp(spans: readonly Span[]): unknown {
   const resource = { "service.name": "denamo", "service.instance.id": spans[0]?.node ?? "" };
   return {
     resourceSpans: [{

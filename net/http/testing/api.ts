@@ -102,8 +102,7 @@ export function sender(
   const rules: Admission = {
     hasSecret: false,
     names: [],
-    logIn: () => null,
-    isCurrent: () => true,
+    access: { logIn: () => null, isCurrent: () => true },
     log: fake().environment.log,
     ...admission,
   };
