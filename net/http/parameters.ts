@@ -50,8 +50,10 @@ export function whole(least: number, most: number, description: string): Paramet
   return { ...parameter, schema: { type: "integer", minimum: least, maximum: most } };
 }
 
+const FLAGS = new Map([["true", true], ["false", false]]);
+
 export function flag(description: string): Parameter<boolean> {
-  const parameter = text("true or false", description, (word) => ({ true: true, false: false })[word]);
+  const parameter = text("true or false", description, (word) => FLAGS.get(word));
   return { ...parameter, schema: { type: "boolean" } };
 }
 

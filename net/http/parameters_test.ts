@@ -26,6 +26,7 @@ Deno.test("the query of an HTTP request is read, and the error for a wrong param
       ["node=n1&r=1e0", "r = 1e0: expected"],
       ["node=n1&r=%zz", "r = %zz: expected"],
       ["node=n1&strict", "strict = : expected true or false"],
+      ["node=n1&strict=constructor", "strict = constructor: expected true or false"],
       ["node=n1&prefix=abcd", "prefix = abcd: expected at most 3 bytes"],
       ["node=n1&node=n2", "the parameter node is given twice"],
       ["nod=n1", "unknown parameter nod; did you mean node?"],
