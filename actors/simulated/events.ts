@@ -12,6 +12,7 @@
  */
 
 import type { Timer } from "../runtime/environment.ts";
+import type { SimulatedRandom } from "./random.ts";
 
 /** One process of a node: from its start until it exits, is killed or loses power. */
 export class Process {
@@ -64,9 +65,7 @@ export class Events {
 
   /** The last events, oldest first. */
   trace(): readonly string[] {
-    const oldest = this.count % TRACE_LINES;
-    if (this.count <= TRACE_LINES) return this.#trace.slice();
-    return [...this.#trace.slice(oldest), ...this.#trace.slice(0, oldest)];
+    return this.#trace.slice();
   }
 
   /** Run `task` after a delay. `label` is the text of the event in the trace. */
@@ -96,6 +95,13 @@ export class Events {
 
   inject(kind: string): void {
     this.injected.set(kind, (this.injected.get(kind) ?? 0) + 1);
+  }
+
+  /** Decide at random whether a fault occurs now, and count it if it does. `rate` is its probability. */
+  occurs(kind: string, random: SimulatedRandom, rate: number): boolean {
+    const occurs = random.chance(rate);
+    if (occurs) this.inject(kind);
+    return occurs;
   }
 
   /** When the next event is due; null if there is none. */
@@ -144,7 +150,8 @@ export class Events {
   #record(event: Scheduled): void {
     const line = `${event.at} ${event.owner?.node ?? "-"} ${event.label}`;
     this.traceHash = hash(line, this.traceHash);
-    this.#trace[this.count % TRACE_LINES] = line;
+    this.#trace.push(line);
+    if (this.#trace.length > TRACE_LINES) this.#trace.shift();
     this.count++;
   }
 

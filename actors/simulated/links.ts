@@ -112,7 +112,8 @@ export class Links {
     if (!link.cut) return;
     link.cut = false;
     this.events.schedule(0, null, `mend ${from}>${to}`, () => {
-      if (!link.cut) { for (const task of link.held.splice(0)) task(); }
+      if (link.cut) return;
+      for (const task of link.held.splice(0)) task();
     });
   }
 
@@ -166,9 +167,7 @@ export class Links {
   #delayMs({ link: { faults, random } }: Lane): number {
     const { delayMinMs, delayMaxMs, slowRate, slowMs } = faults ?? this.faults;
     const delayMs = random.between(delayMinMs, delayMaxMs);
-    if (!random.chance(slowRate)) return delayMs;
-    this.events.inject("delay");
-    return delayMs + random.between(0, slowMs);
+    return this.events.occurs("delay", random, slowRate) ? delayMs + random.between(0, slowMs) : delayMs;
   }
 
   #link(from: string, to: string): Link {

@@ -125,15 +125,12 @@ export class SimulatedNetwork {
     const { scanRate } = this.sockets(node);
     if (this.#isExhausted(node)) return new NetworkError("exhausted", "too many open files");
     if (connection.isReset) return new NetworkError("reset", "the client closed the connection too early");
-    if (!this.#random.chance(scanRate)) return null;
-    this.#events.inject("scan");
+    if (!this.#events.occurs("scan", this.#random, scanRate)) return null;
     return new NetworkError("reset", "a port scanner closed the connection");
   }
 
   #isExhausted(node: string): boolean {
-    if (!this.#random.chance(this.sockets(node).exhaustedRate)) return false;
-    this.#events.inject("no-descriptor");
-    return true;
+    return this.#events.occurs("no-descriptor", this.#random, this.sockets(node).exhaustedRate);
   }
 
   #connect(process: Process, remote: Endpoint, timeoutMs: number): Promise<Connection> {

@@ -62,9 +62,9 @@ export class ProcessDisk extends TreeDisk<SimulatedFile> {
     const { faults, random, events, guard } = this.parts;
     guard(operation, path);
     if (RENAMING.has(operation)) this.beginChange(path);
-    if (!OPENING.has(operation) || !random.chance(faults.exhaustedRate)) return;
-    events.inject("no-descriptor");
-    throw new DiskError("exhausted", path, "too many open files");
+    if (OPENING.has(operation) && events.occurs("no-descriptor", random, faults.exhaustedRate)) {
+      throw new DiskError("exhausted", path, "too many open files");
+    }
   }
 
   protected override beginChange(path: string): void {
@@ -87,8 +87,7 @@ function refuseReadOnly({ faults }: Parts, path: string): void {
 /** Wait as long as a sync takes. Resolves to false if the sync fails. */
 function deviceSync({ faults, random, events, process }: Parts, label: string): Promise<boolean> {
   const delayMs = random.between(faults.syncMinMs, faults.syncMaxMs);
-  const works = !random.chance(faults.syncErrorRate);
-  if (!works) events.inject("sync-error");
+  const works = !events.occurs("sync-error", random, faults.syncErrorRate);
   return new Promise((resolve) => {
     events.schedule(delayMs, process, works ? label : `${label}: fails`, () => resolve(works));
   });
@@ -112,21 +111,18 @@ class ProcessFile implements DiskFile {
   read(into: Uint8Array, position: number): number {
     this.#begin("read");
     const { faults, random, events } = this.parts;
-    if (random.chance(faults.readErrorRate)) {
-      events.inject("read-error");
+    if (events.occurs("read-error", random, faults.readErrorRate)) {
       throw new DiskError("io", this.path, "input/output error");
     }
     const bytes = this.file.view();
     const length = Math.max(0, Math.min(into.length, bytes.length - position));
     if (length === 0) return 0;
     let from = position;
-    if (random.chance(faults.misdirectedReadRate)) {
-      events.inject("misdirected-read");
+    if (events.occurs("misdirected-read", random, faults.misdirectedReadRate)) {
       from = random.integer(bytes.length - length + 1);
     }
     into.set(bytes.subarray(from, from + length));
-    if (random.chance(faults.bitFlipRate)) {
-      events.inject("bit-flip");
+    if (events.occurs("bit-flip", random, faults.bitFlipRate)) {
       into[random.integer(length)]! ^= 1 << random.integer(8);
     }
     return length;
@@ -135,8 +131,7 @@ class ProcessFile implements DiskFile {
   write(bytes: Uint8Array, position: number): number {
     this.#beginChange("write");
     const { faults, random, events } = this.parts;
-    if (random.chance(faults.writeErrorRate)) {
-      events.inject("write-error");
+    if (events.occurs("write-error", random, faults.writeErrorRate)) {
       throw new DiskError("io", this.path, "input/output error");
     }
     const length = Math.min(bytes.length, this.#room(position, bytes.length));
@@ -145,14 +140,12 @@ class ProcessFile implements DiskFile {
       throw new DiskError("no-space", this.path, "no space left on device");
     }
     let written = length;
-    if (length > 1 && random.chance(faults.shortWriteRate)) {
-      events.inject("short-write");
+    if (length > 1 && events.occurs("short-write", random, faults.shortWriteRate)) {
       written = 1 + random.integer(length - 1);
     }
     const end = this.file.view().length;
     let to = position;
-    if (end > 0 && random.chance(faults.misdirectedWriteRate)) {
-      events.inject("misdirected-write");
+    if (end > 0 && events.occurs("misdirected-write", random, faults.misdirectedWriteRate)) {
       to = random.integer(end);
     }
     this.file.write(to, bytes.subarray(0, written));

@@ -141,9 +141,8 @@ export class Stream implements Connection {
   }
 
   #serveReaders(): void {
-    for (;;) {
-      const reader = this.#readers[0];
-      if (!reader) return;
+    while (this.#readers.length > 0) {
+      const reader = this.#readers[0]!;
       if (this.#closed) reader.resolve(null);
       else if (this.#chunks.length > 0) reader.resolve(this.#take(reader.bytes));
       else if (this.#ended) reader.resolve(null);
@@ -185,21 +184,18 @@ export class Stream implements Connection {
   }
 
   #serveWriters(): void {
-    for (;;) {
-      const writer = this.#writers[0];
-      if (!writer) return;
+    while (this.#writers.length > 0) {
       const room = WINDOW_BYTES - this.#inFlightBytes;
+      const mustWait = room <= 0 && this.#writers[0]!.bytes.length > 0;
+      if (mustWait && !this.#closed && !this.#broken) return;
+      const writer = this.#writers.shift()!;
       if (this.#closed) writer.reject(new NetworkError("closed", "the connection is closed"));
       else if (this.#broken) writer.reject(this.#broken);
-      else if (writer.bytes.length === 0) writer.resolve(0);
-      else if (room > 0) {
+      else {
         const unit = new Uint8Array(writer.bytes.subarray(0, room)); // a copy, because the caller may change its bytes
         writer.resolve(unit.length);
-        this.#writers.shift(); // remove it first: a reset in #transmit rejects all writers that still wait
-        this.#transmit(unit);
-        continue;
-      } else return;
-      this.#writers.shift();
+        if (unit.length > 0) this.#transmit(unit);
+      }
     }
   }
 
@@ -210,23 +206,18 @@ export class Stream implements Connection {
     const credit = bytes.length;
     const unit = { label: ` ${credit} ${crc32c(bytes)}`, bytes };
     this.#inFlightBytes += credit;
-    if (random.chance(resetRate)) {
-      events.inject("reset");
+    if (events.occurs("reset", random, resetRate)) {
       this.#send("reset", () => this.#peer?.onReset());
       return this.onReset();
     }
     const arrive = () => this.#peer?.onUnit({ bytes, credit });
     if (isOrdered) return this.#send("unit", arrive, unit);
-    if (random.chance(lossRate)) {
-      events.inject("loss");
+    if (events.occurs("loss", random, lossRate)) {
       return this.#send("lost", () => this.onCredit(credit), unit);
     }
-    if (random.chance(reorderRate)) {
-      events.inject("reorder");
-      links.stray(lane, "stray", arrive, unit);
-    } else this.#send("unit", arrive, unit);
-    if (random.chance(duplicateRate)) {
-      events.inject("duplicate");
+    if (events.occurs("reorder", random, reorderRate)) links.stray(lane, "stray", arrive, unit);
+    else this.#send("unit", arrive, unit);
+    if (events.occurs("duplicate", random, duplicateRate)) {
       links.stray(lane, "again", () => this.#peer?.onUnit({ bytes, credit: 0 }), unit);
     }
   }

@@ -51,18 +51,15 @@ function drawFault(
   loser: number,
 ): Fault {
   const { on, amount: [low, high], lastsMs: [shortest, longest], loses } = FAULTS[kind];
-  const victim = random.integer(nodes);
-  const who = on === "all"
-    ? []
-    : on === "some"
-    ? some(random, [...Array(nodes).keys()], 1, nodes - 1)
-    : [victim];
+  let victims = [random.integer(nodes)]; // always drawn, so that old seeds keep their timetables
+  if (on === "all") victims = [];
+  if (on === "some") victims = some(random, [...Array(nodes).keys()], 1, nodes - 1);
   // Draw the duration on a log scale, so that many faults end before the other nodes detect them.
   const lastsMs = Math.round(shortest * (longest / shortest) ** random.next());
   const rounded = Number(random.between(low, high).toPrecision(4));
   const amount = Math.min(high, Math.max(low, rounded)); // rounding may lead out of the range
   const draw = random.integer(2 ** 31);
-  return { kind, atMs, lastsMs, nodes: loses ? [loser] : who, amount, draw };
+  return { kind, atMs, lastsMs, nodes: loses ? [loser] : victims, amount, draw };
 }
 
 /** A random selection of at least `fewest` elements, in their original order. */
