@@ -4,7 +4,7 @@
  */
 
 import { type Disk, DiskError } from "../actors/runtime/environment.ts";
-import { namesIn } from "../actors/node/files.ts";
+import { namesIn } from "../actors/runtime/tree_disk.ts";
 import { journalDirectory } from "../actors/node/data_directory.ts";
 
 /** If `directory` does not exist, returns its sibling directories that hold the data of a stopped node. */

@@ -14,12 +14,13 @@
 import { isAbsolute, relative, resolve } from "node:path";
 import type { BackupOutcome } from "../operator/backups.ts";
 import { type Disk, DiskError, type Environment } from "../runtime/environment.ts";
+import { namesIn } from "../runtime/tree_disk.ts";
 import { EngineError, type EngineStats } from "../../storage/engine.ts";
 import { storeDirectory } from "../../storage/engines.ts";
 import { makeDurableDirectory } from "../../storage/files.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import { type BackupManifest, type NewManifest, writeManifest } from "./manifest.ts";
-import { copyFiles, filesBelow, isEmpty, namesIn, type OnProgress, removeTree } from "./files.ts";
+import { copyFiles, filesBelow, isEmpty, type OnProgress, removeTree } from "./files.ts";
 import { journalDirectory, markAsBackup } from "./data_directory.ts";
 import type { Settings } from "./options.ts";
 
@@ -97,8 +98,7 @@ function problemOf({ path, persist }: Settings, disk: Disk, directory: string): 
   if (inside === "" || !inside.startsWith("..") && !isAbsolute(inside)) {
     return badPath(` is in the node's own data directory, ${path}: the backup would be lost with the data`);
   }
-  const names = namesIn(disk, directory);
-  if (names === null && disk.exists(directory)) return badPath(" is a file");
+  if (namesIn(disk, directory) === null && disk.exists(directory)) return badPath(" is a file");
   if (!isEmpty(disk, directory)) return refusal("not-empty", `${directory} is not empty`);
   return null;
 }

@@ -6,7 +6,7 @@ import { createRing, type Ring } from "../ring_manager/ring.ts";
 import { decodeUtf8, encodeUtf8, toHex } from "../runtime/bytes.ts";
 import type { Environment } from "../runtime/environment.ts";
 import { type NodeJournal, openNodeJournal } from "./node_journal.ts";
-import { forgetLives } from "./starts.ts";
+import { forgetStarts } from "./starts.ts";
 import type { Settings } from "./options.ts";
 import { backupFacts, newClusterFacts, NO_TRUST, trustFacts } from "./trust.ts";
 
@@ -49,7 +49,7 @@ export async function beginCluster(path: string, environment: JournalEnvironment
   const hash = createHash("sha256").update(`${old.clusterId} ${old.epoch}`).digest("hex");
   const ring = { ...old, clusterId: hash.slice(0, 32) };
   await saveVote(journal, encodeAcceptor(acceptorOf(ring)));
-  await forgetLives(journal, ring.members.map(({ id }) => id));
+  await forgetStarts(journal, ring.members.map(({ id }) => id));
   await journal.settle();
   await journal.setAll(newClusterFacts(journal, ring.clusterId));
   return ring;

@@ -1,7 +1,9 @@
 /** Lists, copies and removes directories with everything in them. */
 
-import { type Clock, type Disk, DiskError } from "../runtime/environment.ts";
-import { makeDurableDirectory, pause, writeAll } from "../../storage/files.ts";
+import type { Disk, DiskFile, Environment } from "../runtime/environment.ts";
+import { sleep } from "../runtime/periodic.ts";
+import { namesIn, parentOf } from "../runtime/tree_disk.ts";
+import { makeDurableDirectory, writeAll } from "../../storage/files.ts";
 
 export type OnProgress = (fraction: number) => void;
 
@@ -15,28 +17,16 @@ const LOCK = "lock";
 /** Copying pauses after this many bytes, so that the node can handle requests. */
 const SLICE_BYTES = 256 * 1024;
 
-/** Returns the names in a directory; null if it does not exist or is not a directory. */
-export function namesIn(disk: Disk, directory: string): string[] | null {
-  try {
-    return disk.list(directory);
-  } catch (error) {
-    if (error instanceof DiskError && error.code === "not-found") return null;
-    throw error;
-  }
-}
-
 /** The file system ext4 creates this directory in every volume. */
 const VOLUMES_OWN = "lost+found";
 
-/** Whether a directory contains nothing except `lost+found`. Also true if it does not exist. */
-export function isEmpty(disk: Disk, directory: string): boolean {
-  return (namesIn(disk, directory) ?? []).every((name) => name === VOLUMES_OWN);
+/** The names in a directory, without `lost+found`. Empty if the directory does not exist. */
+export function contentsOf(disk: Disk, directory: string): string[] {
+  return (namesIn(disk, directory) ?? []).filter((name) => name !== VOLUMES_OWN);
 }
 
-export function directoriesIn(disk: Disk, directory: string): string[] {
-  return (namesIn(disk, directory) ?? []).filter((name) =>
-    name !== VOLUMES_OWN && namesIn(disk, `${directory}/${name}`) !== null
-  );
+export function isEmpty(disk: Disk, directory: string): boolean {
+  return contentsOf(disk, directory).length === 0;
 }
 
 /** All files in a directory and its subdirectories, ordered by name, without lock files and `lost+found`. */
@@ -69,7 +59,7 @@ export function removeTree(disk: Disk, directory: string): void {
 
 /** Copy files durably, one after the other. After a crash, every file that exists under its final name is complete. */
 export async function copyFiles(
-  { disk, clock }: { readonly disk: Disk; readonly clock: Clock },
+  { disk, clock }: Pick<Environment, "disk" | "clock">,
   files: readonly FileBelow[],
   from: string,
   to: string,
@@ -77,40 +67,32 @@ export async function copyFiles(
 ): Promise<void> {
   const total = Math.max(1, files.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0));
   let done = 0;
-  for (const { path, sizeBytes } of files) {
-    const target = `${to}/${path}`;
-    const directory = target.slice(0, target.lastIndexOf("/"));
-    await makeDurableDirectory(disk, directory);
-    const onBytes = (copied: number) => {
-      onProgress(Math.min(1, (done + copied) / total));
-      return pause(clock);
-    };
-    await copyFile(disk, `${from}/${path}`, target, onBytes);
-    await disk.syncDirectory(directory);
-    done += sizeBytes;
+  const slice = new Uint8Array(SLICE_BYTES);
+  for (const { path } of files) {
+    await makeDurableDirectory(disk, parentOf(`${to}/${path}`));
+    using source = disk.open(`${from}/${path}`);
+    await writeFile(disk, `${to}/${path}`, async (target) => {
+      for (let at = 0;;) {
+        const count = source.read(slice, at);
+        if (count === 0) break;
+        at = writeAll(target, [slice.subarray(0, count)], at);
+        done += count;
+        onProgress(Math.min(1, done / total));
+        await sleep(clock, 0);
+      }
+    });
   }
 }
 
-/** Copies a file. The copy gets its final name only when it is complete and durable. */
-async function copyFile(
-  disk: Disk,
-  from: string,
-  to: string,
-  onBytes: (copied: number) => Promise<void>,
-): Promise<void> {
-  const temporary = `${to}.tmp`;
-  using source = disk.open(from);
+/** Create a file, and let `write` fill it. The file gets its final name only when it is complete and durable. */
+export async function writeFile(disk: Disk, path: string, write: (file: DiskFile) => unknown): Promise<void> {
+  const temporary = `${path}.tmp`;
   {
-    using target = disk.open(temporary, { write: true, create: true });
-    target.truncate(0);
-    const slice = new Uint8Array(SLICE_BYTES);
-    for (let at = 0;;) {
-      const bytes = slice.subarray(0, source.read(slice, at));
-      if (bytes.length === 0) break;
-      at = writeAll(target, [bytes], at);
-      await onBytes(at);
-    }
-    await target.sync();
+    using file = disk.open(temporary, { write: true, create: true });
+    file.truncate(0);
+    await write(file);
+    await file.sync();
   }
-  disk.rename(temporary, to);
+  disk.rename(temporary, path);
+  await disk.syncDirectory(parentOf(path));
 }

@@ -6,10 +6,11 @@
 import { decodeUtf8, encodeUtf8 } from "../runtime/bytes.ts";
 import type { Disk } from "../runtime/environment.ts";
 import { hexId, integer, list, oneOf, optional, record, shape, type Shaped, text } from "../runtime/shape.ts";
+import { errorMessage } from "../runtime/supervisor.ts";
 import type { Damage } from "../../storage/engine.ts";
 import { ENGINES } from "../../storage/engines.ts";
 import { writeAll } from "../../storage/files.ts";
-import { filesBelow } from "./files.ts";
+import { filesBelow, writeFile } from "./files.ts";
 
 export const MANIFEST = "backup.json";
 const FORMAT = 1;
@@ -33,15 +34,8 @@ export type BackupManifest = Shaped<typeof manifest>;
 export type NewManifest = Omit<BackupManifest, "format">;
 
 export async function writeManifest(disk: Disk, directory: string, contents: NewManifest): Promise<void> {
-  const path = `${directory}/${MANIFEST}`;
-  {
-    using file = disk.open(`${path}.tmp`, { write: true, create: true });
-    file.truncate(0);
-    writeAll(file, [encodeUtf8(`${JSON.stringify({ format: FORMAT, ...contents }, null, 2)}\n`)], 0);
-    await file.sync();
-  }
-  disk.rename(`${path}.tmp`, path);
-  await disk.syncDirectory(directory);
+  const json = encodeUtf8(`${JSON.stringify({ format: FORMAT, ...contents }, null, 2)}\n`);
+  await writeFile(disk, `${directory}/${MANIFEST}`, (file) => writeAll(file, [json], 0));
 }
 
 export function readManifest(disk: Disk, directory: string): BackupManifest {
@@ -67,7 +61,7 @@ export function readManifest(disk: Disk, directory: string): BackupManifest {
   try {
     return shape(manifest, value);
   } catch (error) {
-    throw new Error(`${path} is damaged: ${error instanceof Error ? error.message : error}`);
+    throw new Error(`${path} is damaged: ${errorMessage(error)}`);
   }
 }
 
@@ -79,8 +73,7 @@ export function missingFrom(disk: Disk, directory: string): Damage[] {
   try {
     listed = readManifest(disk, directory).files;
   } catch (error) {
-    const detail = error instanceof Error ? error.message : String(error);
-    return [{ kind: "corrupt", path, offset: 0, detail }];
+    return [{ kind: "corrupt", path, offset: 0, detail: errorMessage(error) }];
   }
   const there = new Map(filesBelow(disk, directory).map(({ path, sizeBytes }) => [path, sizeBytes]));
   return listed.flatMap(({ path, sizeBytes }): Damage[] => {

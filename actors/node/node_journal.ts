@@ -15,18 +15,9 @@
  * the values in {@link NodeJournalOptions.doubts}, which tell the node not to trust its votes and data.
  */
 
-import {
-  concatBytes,
-  decodeUtf8,
-  encodeUtf8,
-  equalBytes,
-  fromHex,
-  putU32,
-  putU64,
-  toHex,
-  u32At,
-  u64At,
-} from "../runtime/bytes.ts";
+import { array, bytesOf, hex, u64 } from "../runtime/binary.ts";
+import { readWhole } from "../runtime/byte_reader.ts";
+import { concatBytes, decodeUtf8, encodeUtf8, equalBytes, putU32, toHex, u32At } from "../runtime/bytes.ts";
 import { type Damage, EngineError } from "../../storage/engine.ts";
 import { asEngineError } from "../../storage/files.ts";
 import { recordBytes } from "../../storage/journal/format.ts";
@@ -41,6 +32,7 @@ const BOOTS = "boots";
 const BIRTH = "birth";
 const OWN = new Set([IDENTITY, LIFE, BOOTS, BIRTH]);
 const BOOT_BYTES = 8;
+const savedBoots = array(null, hex(BOOT_BYTES));
 /** How many boot ids the journal keeps, the newest ones. Each start of the node draws a new boot id. */
 const MOST_BOOTS = 200;
 /** The journal is compacted when it reaches both this size and four times the size of its live values. */
@@ -79,7 +71,7 @@ export async function openNodeJournal(options: NodeJournalOptions): Promise<Node
     const life = decodeCount(facts.get(LIFE)) + 1;
     const bootId = toHex(options.random.bytes(BOOT_BYTES));
     const boots = encodeBoots([bootId, ...decodeBoots(facts.get(BOOTS))]);
-    facts.set(IDENTITY, identity).set(LIFE, encodeCount(life)).set(BOOTS, boots);
+    facts.set(IDENTITY, identity).set(LIFE, bytesOf(u64, life)).set(BOOTS, boots);
     const birth = journal.birthMs === null ? null : encodeUtf8(String(journal.birthMs));
     if (life === 1 && birth !== null) facts.set(BIRTH, birth);
     // Append all values again. Then each is in two places, and damage in one place cannot destroy it.
@@ -164,7 +156,7 @@ export class NodeJournal implements AsyncDisposable {
     const next = Math.max(decodeCount(newest.get(LIFE)), life + 1);
     const [own, ...past] = decodeBoots(newest.get(BOOTS));
     const boots = encodeBoots([...new Set([own!, bootId, ...past])]);
-    await this.#set([...this.doubts, [LIFE, encodeCount(next)], [BOOTS, boots]]);
+    await this.#set([...this.doubts, [LIFE, bytesOf(u64, next)], [BOOTS, boots]]);
   }
 
   /** Whether this directory is a copy: its creation time differs from the one that was saved in the journal. */
@@ -250,7 +242,7 @@ export class NodeJournal implements AsyncDisposable {
       await this.journal.sync();
       await this.journal.removeBefore(segment);
     } catch {
-      // A failed rewrite loses nothing, because the old segments remain. `journal.refusing` reports the error.
+      // A failed rewrite loses nothing, because the old segments remain. `refusing` reports the error.
     }
   }
 
@@ -286,21 +278,13 @@ function encodeFact([name, bytes]: Fact): Uint8Array[] {
 
 /** Encode boot ids, the latest first. */
 function encodeBoots(bootIds: readonly string[]): Uint8Array {
-  return fromHex(bootIds.slice(0, MOST_BOOTS).join(""))!;
+  return bytesOf(savedBoots, bootIds.slice(0, MOST_BOOTS));
 }
 
-function decodeBoots(bytes: Uint8Array = new Uint8Array(0)): string[] {
-  return Array.from({ length: bytes.length / BOOT_BYTES }, (_, n) => {
-    return toHex(bytes.subarray(n * BOOT_BYTES, (n + 1) * BOOT_BYTES));
-  });
+function decodeBoots(bytes: Uint8Array = new Uint8Array(0)): readonly string[] {
+  return readWhole(bytes, savedBoots.read) ?? [];
 }
 
-function encodeCount(count: number): Uint8Array {
-  const bytes = new Uint8Array(8);
-  putU64(bytes, 0, count);
-  return bytes;
-}
-
-function decodeCount(bytes: Uint8Array | undefined): number {
-  return bytes?.length === 8 ? u64At(bytes, 0) : 0;
+function decodeCount(bytes: Uint8Array = new Uint8Array(0)): number {
+  return readWhole(bytes, u64.read) ?? 0;
 }

@@ -3,7 +3,6 @@ import { LIMITS } from "../runtime/limits.ts";
 import type { SyncPolicy } from "../../storage/engine.ts";
 import { DEFAULT_ENGINE, type EngineName } from "../../storage/engines.ts";
 import { isLoopback, parseAddress } from "../runtime/address.ts";
-import type { Keys } from "../runtime/real/credentials.ts";
 
 /** The options of a node. Each of them has a default; see `cli/README.md`. */
 export interface NodeOptions {
@@ -93,28 +92,10 @@ export interface HttpOptions {
 }
 
 /** The options of a node (`NodeOptions`), with defaults for those that are absent. */
-export interface Settings {
-  readonly host: string;
-  readonly keys: Keys;
-  readonly port: number;
-  readonly advertise: string | undefined;
-  readonly cluster: string;
-  readonly seeds: readonly string[];
-  readonly zone: string;
-  readonly weight: number;
-  readonly partitions: number;
-  readonly conflicts: ConflictPolicy;
-  readonly quorum: { readonly n: number; readonly r: number; readonly w: number; readonly sloppy: boolean };
-  readonly heartbeat: { readonly fanout: number; readonly intervalMs: number };
-  readonly engine: EngineName;
-  readonly path: string;
-  readonly sync: SyncPolicy;
-  readonly persist: boolean;
-  readonly reserveBytes: number;
-}
+export type Settings = Readonly<ReturnType<typeof settingsOf>>;
 
 /** Fill in the defaults. Throws a `RangeError` if an option is not valid. */
-export function settingsOf(options: NodeOptions): Settings {
+export function settingsOf(options: NodeOptions) {
   const { host = "127.0.0.1", port = 3001, secrets = [], advertise, seeds = [], cluster = "denamo" } =
     options;
   const { zone = "default", weight = 1, partitions = 256, conflicts = "siblings", resp } = options;

@@ -149,14 +149,14 @@ function storesOf(materials: Materials): Pick<NodeParts, "ringManager" | "replic
     replicaStore: {
       ...common,
       core: cores.replicaStore,
-      open: () => openStore(materials, cores.memory, common.node),
+      open: () => openStore(materials),
       onOutdated: (partitions) => trust.save({ outdated: partitions }),
       refusing: () => state.refusingWrites(),
       // The node has fetched all missing data. If it cannot save this fact, it fetches the data again after a restart.
       onComplete: () => void trust.save({ missing: "nothing" }).catch(() => {}),
       onIncomplete: () => trust.save({ missing: "any" }),
     },
-    hintStore: { ...common, core: cores.hintStore, open: () => openHintStore(materials, cores.memory) },
+    hintStore: { ...common, core: cores.hintStore, open: () => openHintStore(materials) },
   };
 }
 

@@ -11,7 +11,8 @@
  */
 
 import { type Disk, DiskError, type DiskFile, type Environment, type Timer } from "../runtime/environment.ts";
-import { namesIn, sizeOf } from "./files.ts";
+import { namesIn } from "../runtime/tree_disk.ts";
+import { sizeOf } from "./files.ts";
 
 /** The file that reserves space is written in pieces of this size, with a pause between them for other writes. */
 const SLICE = new Uint8Array(1 << 20);

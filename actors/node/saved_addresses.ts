@@ -1,29 +1,27 @@
 /**
- * Saves each member's latest address in the journal, under `address/ID`. An entry begins with 4 bytes that say how
- * often the member was started. This file also keeps a node from starting on a copy of a running node's data directory.
+ * Saves each member's latest address in the journal, together with the member's start number. This file also keeps a
+ * node from starting on a copy of a running node's data directory.
  */
 
 import type { Announcement } from "../gossiper/addresses.ts";
 import type { NodeId } from "../objects/ids.ts";
 import type { Ring } from "../ring_manager/ring.ts";
-import { concatBytes, decodeUtf8, encodeUtf8, putU32, u32At } from "../runtime/bytes.ts";
+import { bytesOf, sentence, struct, u32 } from "../runtime/binary.ts";
+import { readWhole } from "../runtime/byte_reader.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import type { Facts } from "../gossiper/facts.ts";
 
-const LIFE_BYTES = 4;
+const savedAddress = struct({ life: u32, address: sentence });
 
 export function loadAddress(journal: Pick<NodeJournal, "get">, node: NodeId): Announcement | null {
   const bytes = journal.get(factOf(node));
-  if (bytes === null || bytes.length <= LIFE_BYTES) return null;
-  const life = u32At(bytes, 0);
-  return { node, life, address: decodeUtf8(bytes.subarray(LIFE_BYTES)) };
+  const saved = bytes && readWhole(bytes, savedAddress.read);
+  return saved?.address ? { node, ...saved } : null;
 }
 
 /** Save a member's address, without waiting for the disk. If a crash loses it, the member announces it again. */
 export function saveAddress(journal: Pick<NodeJournal, "set">, { node, life, address }: Announcement): void {
-  const number = new Uint8Array(LIFE_BYTES);
-  putU32(number, 0, life);
-  journal.set(factOf(node), concatBytes(number, encodeUtf8(address))).catch(() => {});
+  journal.set(factOf(node), bytesOf(savedAddress, { life, address })).catch(() => {});
 }
 
 function factOf(node: NodeId): string {

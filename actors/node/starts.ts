@@ -18,12 +18,12 @@
  */
 
 import type { NodeId } from "../objects/ids.ts";
-import { concatBytes, fromHex, putU32, toHex, u32At } from "../runtime/bytes.ts";
+import { array, bytesOf } from "../runtime/binary.ts";
+import { readWhole } from "../runtime/byte_reader.ts";
 import type { NodeJournal } from "./node_journal.ts";
-import type { Introduction, ProcessStart } from "../gossiper/facts.ts";
+import { type Introduction, type ProcessStart, processStart } from "../gossiper/facts.ts";
 
-const BOOT_BYTES = 8;
-const LIFE_BYTES = 4 + BOOT_BYTES;
+const savedStarts = array(null, processStart);
 /** The most process starts that are remembered for one node. Further starts reported by other members are ignored. */
 const MOST_STARTS = 64;
 
@@ -55,40 +55,25 @@ export class Starts {
     if (isNews && known.length < MOST_STARTS) void this.#remember(nodeId, [...known, { life, bootId }]);
   }
 
-  async #remember(nodeId: NodeId, lives: readonly ProcessStart[]): Promise<void> {
-    this.#known.set(nodeId, lives);
-    await this.journal.set(factOf(nodeId), concatBytes(...lives.map(encodeLife))).catch(() => {});
+  async #remember(nodeId: NodeId, starts: readonly ProcessStart[]): Promise<void> {
+    this.#known.set(nodeId, starts);
+    await this.journal.set(factOf(nodeId), bytesOf(savedStarts, starts)).catch(() => {});
   }
 
   #of(nodeId: NodeId): readonly ProcessStart[] {
     let known = this.#known.get(nodeId);
     if (known === undefined) {
-      known = decodeLives(this.journal.get(factOf(nodeId)) ?? new Uint8Array(0));
+      known = readWhole(this.journal.get(factOf(nodeId)) ?? new Uint8Array(0), savedStarts.read) ?? [];
       this.#known.set(nodeId, known);
     }
     return known;
   }
 }
 
-export async function forgetLives(journal: NodeJournal, nodes: readonly NodeId[]): Promise<void> {
+export async function forgetStarts(journal: NodeJournal, nodes: readonly NodeId[]): Promise<void> {
   for (const node of nodes) await journal.set(factOf(node), new Uint8Array(0));
 }
 
 function factOf(node: NodeId): string {
   return `lives/${node}`;
-}
-
-function encodeLife({ life, bootId }: ProcessStart): Uint8Array {
-  const bytes = new Uint8Array(LIFE_BYTES);
-  putU32(bytes, 0, life);
-  bytes.set(fromHex(bootId)!, 4);
-  return bytes;
-}
-
-function decodeLives(bytes: Uint8Array): ProcessStart[] {
-  const lives: ProcessStart[] = [];
-  for (let at = 0; at + LIFE_BYTES <= bytes.length; at += LIFE_BYTES) {
-    lives.push({ life: u32At(bytes, at), bootId: toHex(bytes.subarray(at + 4, at + LIFE_BYTES)) });
-  }
-  return lives;
 }

@@ -4,13 +4,13 @@ import { encodeUtf8, equalBytes, fromHex } from "../runtime/bytes.ts";
 import type { Environment } from "../runtime/environment.ts";
 import { murmur3 } from "../runtime/murmur3.ts";
 import type { NodeId } from "../objects/ids.ts";
-import type { Engine, Pace } from "../../storage/engine.ts";
+import type { Engine } from "../../storage/engine.ts";
 import { type EngineName, ENGINES, storeDirectory } from "../../storage/engines.ts";
 import { lookInto, openEngine, type OpenEngineOptions } from "../../storage/open.ts";
 import { hintsDirectory, journalDirectory } from "./data_directory.ts";
 import type { Fact, NodeJournal } from "./node_journal.ts";
-import { type Reserve, reserveDisk } from "./reserve.ts";
-import type { Settings } from "./options.ts";
+import { reserveDisk } from "./reserve.ts";
+import type { Materials } from "./parts.ts";
 import { mayHaveLost, savedTrust, trustFacts, trustInStore } from "./trust.ts";
 
 /** The journal saves the ids of the replica store and the hint store under these names, to detect a replaced store. */
@@ -41,14 +41,6 @@ export const NODE_MEMORY_CORE = {
 
 export type NodeMemoryCore = typeof NODE_MEMORY_CORE;
 
-export interface StoreParts {
-  readonly settings: Settings;
-  readonly env: Environment;
-  readonly journal: NodeJournal;
-  readonly reserve: Reserve;
-  readonly budget: { asker(): Pace };
-}
-
 /**
  * Opens the store with the node's own data. In the result, `lossy` means that acknowledged writes may be missing.
  * `isSerious` means that the loss may affect writes of any age, not only the last ones before a crash. `outdated` lists
@@ -57,14 +49,13 @@ export interface StoreParts {
  * @throws {Error} when the directory has data of another engine, or does not say to which node its data belongs
  */
 export async function openStore(
-  parts: StoreParts,
-  core: NodeMemoryCore,
-  node: NodeId,
+  materials: Materials,
 ): Promise<{ engine: Engine; lossy: boolean; isSerious: boolean; outdated: readonly number[] }> {
-  const { settings: { path, engine: name }, journal, reserve } = parts;
+  const { settings: { path, engine: name }, cores: { memory: core }, journal, reserve } = materials;
+  const memtableBytes = memtableBytesOf(journal.identity);
   const open: typeof openEngine = (engine, options) =>
-    core.openEngine(engine, { ...options, memtableBytes: memtableBytesOf(node) } as OpenEngineOptions);
-  const opened = await openIn(parts, path, open, async (engine) => {
+    core.openEngine(engine, { ...options, memtableBytes } as OpenEngineOptions);
+  const opened = await openIn(materials, path, open, async (engine) => {
     const partitions = engine.partitions();
     if (journal.get(STORE) === null && partitions.length > 0) {
       const [data, own] = [storeDirectory(path, name), journalDirectory(path)];
@@ -99,12 +90,9 @@ export async function openStore(
  *
  * @throws {Error} when the directory has hints of another engine
  */
-export function openHintStore(
-  parts: StoreParts,
-  core: NodeMemoryCore,
-): Promise<{ engine: Engine; lossy: boolean }> {
-  const { settings: { path }, journal } = parts;
-  return openIn(parts, hintsDirectory(path), core.openHints, async (engine) => {
+export function openHintStore(materials: Materials): Promise<{ engine: Engine; lossy: boolean }> {
+  const { settings: { path }, cores, journal } = materials;
+  return openIn(materials, hintsDirectory(path), cores.memory.openHints, async (engine) => {
     const { facts, hadStore, isTheSame } = compareId(journal, HINTS, engine);
     await journal.setAll(facts);
     const isDamaged = engine.damageAtOpen.some(({ kind }) => kind === "corrupt");
@@ -114,7 +102,7 @@ export function openHintStore(
 
 /** Opens a storage engine, and calls `note` before clients can write. `note` can record, e.g., that data was lost. */
 async function openIn<T>(
-  { settings: { engine: name, sync, persist }, env, reserve, budget }: StoreParts,
+  { settings: { engine: name, sync, persist }, env, reserve, budget }: Materials,
   path: string,
   open: typeof openEngine,
   note: (engine: Engine) => Promise<T>,

@@ -19,7 +19,9 @@ import { putId } from "../objects/layout.ts";
 import type { NodeId } from "../objects/ids.ts";
 import { type CollectionOptions, NO_EPOCHS, type Said } from "../replica_store/collection.ts";
 import type { Ring } from "../ring_manager/ring.ts";
-import { putU16, putU64, toHex, u16At, u64At } from "../runtime/bytes.ts";
+import { array, bytesOf, u16 } from "../runtime/binary.ts";
+import { readWhole } from "../runtime/byte_reader.ts";
+import { putU64, toHex, u64At } from "../runtime/bytes.ts";
 import type { Log } from "../runtime/environment.ts";
 import type { ProcessStart } from "../gossiper/facts.ts";
 import type { Fact, NodeJournal } from "./node_journal.ts";
@@ -51,6 +53,8 @@ const COLLECTION = "collection";
 const NO = new Uint8Array(0);
 const YES = Uint8Array.of(1);
 const MISSING = { nothing: NO, last: Uint8Array.of(2), any: YES } as const;
+/** The outdated partitions. `YES` is not a valid list, and stands for all partitions. */
+const partitionList = array(null, u16);
 
 export function savedTrust(journal: Pick<NodeJournal, "get">): SavedTrust {
   const [lost, outdated] = [journal.get(NOT_WHOLE) ?? NO, journal.get(OUTDATED) ?? NO];
@@ -58,9 +62,7 @@ export function savedTrust(journal: Pick<NodeJournal, "get">): SavedTrust {
     mayVote: !isSet(journal, ABSTAINS),
     missing: lost.length === 0 ? "nothing" : lost[0] === MISSING.last[0] ? "last" : "any",
     knowsCollected: !isSet(journal, UNSURE),
-    outdated: outdated.length === 1
-      ? "all"
-      : Array.from({ length: outdated.length / 2 }, (_, at) => u16At(outdated, 2 * at)),
+    outdated: readWhole(outdated, partitionList.read) ?? "all",
   };
 }
 
@@ -74,11 +76,7 @@ export function trustFacts({ mayVote, missing, knowsCollected, outdated }: Parti
   if (missing !== undefined) facts.push([NOT_WHOLE, MISSING[missing]]);
   if (knowsCollected !== undefined) facts.push([UNSURE, knowsCollected ? NO : YES]);
   if (outdated === "all") facts.push([OUTDATED, YES]);
-  else if (outdated !== undefined) {
-    const bytes = new Uint8Array(2 * outdated.length);
-    outdated.forEach((partition, at) => putU16(bytes, 2 * at, partition));
-    facts.push([OUTDATED, bytes]);
-  }
+  else if (outdated !== undefined) facts.push([OUTDATED, bytesOf(partitionList, outdated)]);
   return facts;
 }
 

@@ -4,22 +4,20 @@
  *
  * @example
  * ```ts
- * import { ByteWriter } from "./byte_writer.ts";
  * import { readWhole } from "./byte_reader.ts";
- * import { type LaidOut, optional, rest, struct, u16, u8 } from "./binary.ts";
+ * import { bytesOf, type LaidOut, optional, rest, struct, u16, u8 } from "./binary.ts";
  * import { assertEquals } from "@std/assert";
  *
  * const request = struct({ flags: u8, partition: u16, limit: optional(4, u8), key: rest });
  * const value: LaidOut<typeof request> = { partition: 258, limit: 9, key: Uint8Array.of(7) };
- * const writer = new ByteWriter();
- * request.write(writer, value);
- * assertEquals([...writer.result], [4, 1, 2, 9, 7]);
- * assertEquals(readWhole(writer.result, request.read), value);
+ * const bytes = bytesOf(request, value);
+ * assertEquals([...bytes], [4, 1, 2, 9, 7]);
+ * assertEquals(readWhole(bytes, request.read), value);
  * ```
  */
 
 import type { ByteReader } from "./byte_reader.ts";
-import type { ByteWriter } from "./byte_writer.ts";
+import { ByteWriter } from "./byte_writer.ts";
 import { encodeUtf8 } from "./bytes.ts";
 import type { Flat, Same } from "./shape.ts";
 
@@ -40,6 +38,13 @@ export interface Layout<T> {
 
 /** The type of the values of a layout. */
 export type LaidOut<L> = L extends Layout<infer T> ? T : never;
+
+/** Encodes one value. `readWhole` decodes it. */
+export function bytesOf<T>(layout: Layout<T>, value: T): Uint8Array {
+  const writer = new ByteWriter();
+  layout.write(writer, value);
+  return writer.result;
+}
 
 export const u8: Layout<number> = { write: (to, value) => to.u8(value), read: (from) => from.u8() };
 export const u16: Layout<number> = { write: (to, value) => to.u16(value), read: (from) => from.u16() };

@@ -11,7 +11,7 @@
  * `audit: "action"` and `outcome: "ok"` record what administrators did. They are always written.
  */
 
-import { createLog, type Level } from "./create_log.ts";
+import { createLog, type Level, showable } from "./create_log.ts";
 import type { Clock, Log, LogFields, Timer } from "./environment.ts";
 
 /** The length of the first counting period. At the end of a period, one line says how often a message was repeated. */
@@ -111,11 +111,9 @@ export class CountedLog implements Log {
   }
 
   #forgetOldest(): void {
-    for (const [message, event] of this.#events) {
-      this.#writeCount(message, event);
-      this.#events.delete(message);
-      return;
-    }
+    const [message, event] = this.#events.entries().next().value!;
+    this.#writeCount(message, event);
+    this.#events.delete(message);
   }
 
   /** Write the count of each message whose period is over. Set a timer for the end of the next period. */
@@ -151,8 +149,6 @@ function isDone({ audit, outcome }: LogFields): boolean {
 
 /** The fields as text. Equal fields give equal text. */
 function textOf(fields: LogFields): string {
-  const showable = (_: string, value: unknown) =>
-    value instanceof Error ? value.message : typeof value === "bigint" ? String(value) : value;
   try {
     return JSON.stringify(fields, showable);
   } catch {

@@ -19,3 +19,10 @@ export function createLog(
     with: (fields) => createLog(write, { ...base, ...fields }),
   };
 }
+
+/** A replacer for `JSON.stringify`. It converts errors to their message, bytes to hex, and bigints to text. */
+export function showable(_key: string, value: unknown): unknown {
+  if (value instanceof Error) return value.message;
+  if (value instanceof Uint8Array) return value.toHex();
+  return typeof value === "bigint" ? value.toString() : value;
+}

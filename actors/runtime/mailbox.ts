@@ -13,19 +13,16 @@ const SMALLEST = 16;
 
 /** The messages that wait for one actor: a first-in, first-out queue with a limit. */
 export class Mailbox<T> {
-  /** How many messages may wait before {@link Mailbox.offer} refuses more. */
-  readonly capacity: number;
   #slots: (T | undefined)[] = new Array(SMALLEST).fill(undefined);
   #mask = SMALLEST - 1;
   #head = 0;
   #length = 0;
 
-  /** @param capacity a positive integer, or `Infinity` if something else limits the queue */
-  constructor(capacity: number) {
+  /** @param capacity how many messages may wait; `Infinity` if something else limits the queue */
+  constructor(readonly capacity: number) {
     if (!(capacity >= 1)) {
       throw new RangeError(`the capacity of a mailbox must be at least 1, not ${capacity}`);
     }
-    this.capacity = capacity;
   }
 
   get length(): number {

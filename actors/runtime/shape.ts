@@ -24,6 +24,8 @@
  * ```
  */
 
+import { Buffer } from "node:buffer";
+
 /** The error for a value that does not have the expected shape. */
 export class ShapeError extends Error {
   override readonly name = "ShapeError";
@@ -113,7 +115,7 @@ export const flag: Shape<boolean> = (value, path) => {
 export function text(mostBytes: number, leastBytes = 0): Shape<string> {
   return (value, path) => {
     if (typeof value === "string" && value.length <= mostBytes) {
-      const sizeBytes = utf8Bytes(value);
+      const sizeBytes = Buffer.byteLength(value);
       if (sizeBytes >= leastBytes && sizeBytes <= mostBytes) return value;
     }
     throw new ShapeError(path, `text of ${leastBytes} to ${mostBytes} bytes`, value);
@@ -185,7 +187,7 @@ export function record<const F extends Fields>(fields: F): Shape<RecordOf<F>> {
       const inner = Object.hasOwn(value, name) ? value[name] : undefined;
       if (typeof field !== "function" && inner === undefined) continue;
       const expected = typeof field === "function" ? field : field.optional;
-      known[name] = expected(inner, path === "" ? name : `${path}.${name}`);
+      known[name] = expected(inner, pathTo(path, name));
     }
     return known as RecordOf<F>;
   };
@@ -198,7 +200,7 @@ export function exact<const F extends Fields>(fields: F): Shape<RecordOf<F>> {
     for (const [name, stranger] of Object.entries(isPlain(value) ? value : {})) {
       if (Object.hasOwn(fields, name)) continue;
       const expected = `no field but ${Object.keys(fields).join(", ")}`;
-      throw new ShapeError(path === "" ? name : `${path}.${name}`, expected, stranger);
+      throw new ShapeError(pathTo(path, name), expected, stranger);
     }
     return known(value, path);
   };
@@ -209,16 +211,12 @@ export function tagged<const K extends string, const C extends { readonly [tag: 
   tag: K,
   cases: C,
 ): Shape<{ [T in keyof C & string]: { readonly [P in K]: T } & RecordOf<C[T]> }[keyof C & string]> {
-  type Union = { [T in keyof C & string]: { readonly [P in K]: T } & RecordOf<C[T]> }[keyof C & string];
   const shapes = new Map(Object.entries(cases).map(([name, fields]) => [name, record(fields)]));
   const names = oneOf(...shapes.keys());
   return (value, path) => {
     if (!isPlain(value)) throw new ShapeError(path, "a record", value);
-    const name = names(
-      Object.hasOwn(value, tag) ? value[tag] : undefined,
-      path === "" ? tag : `${path}.${tag}`,
-    );
-    return { [tag]: name, ...shapes.get(name)!(value, path) } as unknown as Union;
+    const name = names(Object.hasOwn(value, tag) ? value[tag] : undefined, pathTo(path, tag));
+    return { [tag]: name, ...shapes.get(name)!(value, path) } as never;
   };
 }
 
@@ -245,6 +243,10 @@ type Complete<T> = T extends Uint8Array ? Uint8Array
   : T extends object ? { readonly [K in keyof T]-?: Complete<Exclude<T[K], undefined>> }
   : T;
 
+function pathTo(path: string, field: string): string {
+  return path === "" ? field : `${path}.${field}`;
+}
+
 function isPlain(value: unknown): value is Record<string, unknown> {
   return typeof value === "object" && value !== null && !Array.isArray(value) && !ArrayBuffer.isView(value);
 }
@@ -257,15 +259,4 @@ function kindOf(value: unknown): string {
   if (typeof value === "number" || typeof value === "boolean") return String(value);
   if (typeof value === "object") return "a record";
   return typeof value === "string" ? "text" : `a ${typeof value}`;
-}
-
-/** The size of a text in UTF-8, computed without encoding it. */
-function utf8Bytes(text: string): number {
-  let sizeBytes = 0;
-  for (let i = 0; i < text.length; i++) {
-    const unit = text.charCodeAt(i);
-    // Each half of a surrogate pair counts for two of the pair's four bytes.
-    sizeBytes += unit < 0x80 ? 1 : unit < 0x800 || (unit & 0xf800) === 0xd800 ? 2 : 3;
-  }
-  return sizeBytes;
 }

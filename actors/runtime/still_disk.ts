@@ -9,7 +9,7 @@
  */
 
 import { type Disk, DiskError, type DiskFile, type Lock } from "./environment.ts";
-import { type Entry, GrowingBytes, parentOf, type Tree, TreeDisk } from "./tree_disk.ts";
+import { type Entry, GrowingBytes, namesIn, parentOf, type Tree, TreeDisk } from "./tree_disk.ts";
 
 /** A disk that keeps all changes in memory. The disk `below` does not change. */
 export class StillDisk extends TreeDisk<Draft> {
@@ -61,15 +61,14 @@ class Changes implements Tree<Draft> {
     if (known !== undefined) return known ?? undefined;
     if (path === "" || path === "/") return "directory";
     if (!this.below.exists(path)) return undefined;
-    if (isDirectory(this.below, path)) return "directory";
+    if (namesIn(this.below, path) !== null) return "directory";
     const file = { changed: null, below: path, birthMs: this.below.birthMs(path) };
     this.#known.set(path, file);
     return file;
   }
 
   list(directory: string): string[] {
-    const path = directory || ".";
-    const names = new Set(isDirectory(this.below, path) ? this.below.list(path) : []);
+    const names = new Set(namesIn(this.below, directory || "."));
     for (const [path, entry] of this.#known) {
       if (parentOf(path) !== directory) continue;
       const name = path.slice(path.lastIndexOf("/") + 1);
@@ -165,15 +164,5 @@ class StillFile implements DiskFile {
       this.draft.changed.write(0, bytes);
     }
     return this.draft.changed;
-  }
-}
-
-function isDirectory(disk: Disk, path: string): boolean {
-  try {
-    disk.list(path);
-    return true;
-  } catch (error) {
-    if (error instanceof DiskError && error.code === "not-found") return false;
-    throw error;
   }
 }

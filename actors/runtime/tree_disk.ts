@@ -25,6 +25,16 @@ export function parentOf(path: string): string {
   return slash === 0 ? "/" : path.slice(0, Math.max(0, slash));
 }
 
+/** Returns the names in a directory; null if it does not exist or is not a directory. */
+export function namesIn(disk: Disk, directory: string): string[] | null {
+  try {
+    return disk.list(directory);
+  } catch (error) {
+    if (error instanceof DiskError && error.code === "not-found") return null;
+    throw error;
+  }
+}
+
 const HAS_EMPTY_PART = /^\.?\/|\/\.?\/|\/\.?$|^\.$/;
 
 /** Remove leading, doubled and trailing slashes from a path, and parts that are only a dot. */

@@ -5,6 +5,7 @@
 
 import { type Disk, DiskError, type Environment } from "../../runtime/environment.ts";
 import { StillDisk } from "../../runtime/still_disk.ts";
+import { errorMessage } from "../../runtime/supervisor.ts";
 import { type Damage, type Engine, EngineError } from "../../../storage/engine.ts";
 import { type EngineName, ENGINES, storeDirectory } from "../../../storage/engines.ts";
 import type { NodeJournal } from "../node_journal.ts";
@@ -45,14 +46,13 @@ export async function withJournal(
   const looking = { ...tools, disk: new StillDisk(tools.disk) };
   await using journal = await openJournal({ path }, looking).catch(damageInstead(path, say));
   if (journal === null) return await holding(tools, path, () => task(null));
-  let isReadable = true;
   try {
     loadVote(journal);
   } catch (error) {
-    isReadable = false;
-    say(error instanceof Error ? error.message : String(error));
+    say(errorMessage(error));
+    return await task(null);
   }
-  await task(isReadable ? journal : null);
+  await task(journal);
 }
 
 /** Open a store for `task`. If the store cannot be opened or read, adds the reason to `damage`. */

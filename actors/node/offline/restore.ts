@@ -19,7 +19,9 @@
 import type { Damage } from "../../../storage/engine.ts";
 import { type BackupManifest, MANIFEST, readManifest } from "../manifest.ts";
 import type { Ring } from "../../ring_manager/ring.ts";
-import { copyFiles, directoriesIn, type FileBelow, isEmpty, namesIn, type OnProgress } from "../files.ts";
+import { errorMessage } from "../../runtime/supervisor.ts";
+import { namesIn } from "../../runtime/tree_disk.ts";
+import { contentsOf, copyFiles, type FileBelow, isEmpty, type OnProgress } from "../files.ts";
 import { beginCluster } from "../data_directory.ts";
 import { Refused, type Tools } from "./directory.ts";
 import { verifyDirectory } from "./inspect.ts";
@@ -52,16 +54,13 @@ export function planRestore(
   const { disk } = tools;
   const isBackup = (path: string) => disk.exists(`${path}/${MANIFEST}`);
   const isOne = !wholeCluster || isBackup(backup);
-  const names = isOne ? [""] : directoriesIn(disk, backup).filter((name) => isBackup(`${backup}/${name}`));
-  if (names.length === 0) throw new Refused(`${backup} contains no backups of members`);
+  const subdirectories = () => contentsOf(disk, backup).map((name) => `/${name}`);
+  const found = isOne ? [""] : subdirectories().filter((suffix) => isBackup(backup + suffix));
+  if (found.length === 0) throw new Refused(`${backup} contains no backups of members`);
   const plans = new Map<string, RestoreOptions>();
-  for (const name of names) {
-    const from = isOne ? backup : `${backup}/${name}`;
-    const path = target === undefined
-      ? manifestOf(tools, from).directory
-      : isOne
-      ? target
-      : `${target}/${name}`;
+  for (const suffix of found) {
+    const from = backup + suffix;
+    const path = target === undefined ? manifestOf(tools, from).directory : target + suffix;
     if (path === undefined) {
       throw new Refused(`the backup ${from} does not name the node's old data directory: name a PATH`);
     }
@@ -97,8 +96,7 @@ export async function restore(
 }
 
 function refuseTarget({ disk }: Tools, path: string): void {
-  const names = namesIn(disk, path);
-  if (names === null && disk.exists(path)) throw new Refused(`${path} is a file`);
+  if (namesIn(disk, path) === null && disk.exists(path)) throw new Refused(`${path} is a file`);
   if (!isEmpty(disk, path)) throw new Refused(`${path} is not empty: move it away, or name another PATH`);
 }
 
@@ -106,7 +104,7 @@ function manifestOf({ disk }: Tools, backup: string): BackupManifest {
   try {
     return readManifest(disk, backup);
   } catch (error) {
-    throw new Refused(error instanceof Error ? error.message : String(error));
+    throw new Refused(errorMessage(error));
   }
 }
 

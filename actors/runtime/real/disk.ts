@@ -42,46 +42,33 @@ class RealFile implements DiskFile {
   }
 
   size(): number {
-    this.#check();
-    return make(this.path, () => fs.fstatSync(this.#descriptor).size);
+    return this.#call(() => fs.fstatSync(this.#descriptor).size);
   }
 
   read(into: Uint8Array, position: number): number {
-    this.#check();
-    let done = 0;
-    try {
+    return this.#call(() => {
+      let done = 0;
       while (done < into.length) {
         const count = fs.readSync(this.#descriptor, into, done, into.length - done, position + done);
         if (count === 0) break;
         done += count;
       }
-    } catch (error) {
-      throw asDiskError(error, this.path);
-    }
-    return done;
+      return done;
+    });
   }
 
   write(bytes: Uint8Array, position: number): number {
-    this.#check();
-    try {
-      return fs.writeSync(this.#descriptor, bytes, 0, bytes.length, position);
-    } catch (error) {
-      throw asDiskError(error, this.path);
-    }
+    return this.#call(() => fs.writeSync(this.#descriptor, bytes, 0, bytes.length, position));
   }
 
   truncate(sizeBytes: number): void {
-    this.#check();
-    make(this.path, () => fs.ftruncateSync(this.#descriptor, sizeBytes));
+    this.#call(() => fs.ftruncateSync(this.#descriptor, sizeBytes));
   }
 
   sync(): Promise<void> {
     return new Promise((resolve, reject) => {
-      this.#check();
-      fs.fdatasync(
-        this.#descriptor,
-        (error: Error | null) => error ? reject(syncError(error, this.path)) : resolve(),
-      );
+      const onSynced = (error: Error | null) => error ? reject(syncError(error, this.path)) : resolve();
+      this.#call(() => fs.fdatasync(this.#descriptor, onSynced));
     });
   }
 
@@ -96,9 +83,10 @@ class RealFile implements DiskFile {
     this.close();
   }
 
-  /** Throw if the file is closed. Its descriptor may now belong to another file, and a write would damage that file. */
-  #check(): void {
+  /** Make a system call, unless the file is closed: its descriptor may now belong to another file. */
+  #call<T>(task: () => T): T {
     if (!this.#open) throw new DiskError("io", this.path, "the file is closed");
+    return make(this.path, task);
   }
 }
 

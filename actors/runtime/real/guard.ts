@@ -34,17 +34,16 @@ export function guard(
   const { host, port } = address;
   const own = { host: host === "0.0.0.0" ? "127.0.0.1" : host === "::" ? "::1" : host, port };
   const look = () => {
-    if (!hasHeard) {
-      network.connect(own, CALL_MS).then(
-        (call) => call.close(),
-        // If the test connection failed for lack of a descriptor or port, do not conclude that the server is broken.
-        ({ code }) => void (hasHeard ||= code === "exhausted"),
-      );
-      timer = clock.after(CALL_MS, () => {
-        if (!hasHeard) server.close().listen(address);
-        wait();
-      });
-    } else wait();
+    if (hasHeard) return wait();
+    network.connect(own, CALL_MS).then(
+      (call) => call.close(),
+      // If the test connection failed for lack of a descriptor or port, do not conclude that the server is broken.
+      ({ code }) => void (hasHeard ||= code === "exhausted"),
+    );
+    timer = clock.after(CALL_MS, () => {
+      if (!hasHeard) server.close().listen(address);
+      wait();
+    });
   };
   const wait = () => {
     hasHeard = false;

@@ -8,7 +8,7 @@
  */
 
 import { configureSync, getConfig, getLogger, type LogRecord } from "@logtape/logtape";
-import { createLog } from "../create_log.ts";
+import { createLog, showable } from "../create_log.ts";
 import type { Log } from "../environment.ts";
 import { standardError } from "./output.ts";
 
@@ -34,13 +34,6 @@ export function realLog(node: string, level: LogLevel): Log {
       properties: fields,
     });
   });
-}
-
-/** Convert a field to a value that JSON supports: errors to their message, bytes to hex, bigints to text. */
-function showable(_key: string, value: unknown): unknown {
-  if (value instanceof Error) return value.message;
-  if (value instanceof Uint8Array) return value.toHex();
-  return typeof value === "bigint" ? value.toString() : value;
 }
 
 /** Encode a value as JSON with all control characters escaped, so that a log line cannot control the terminal. */

@@ -10,7 +10,7 @@
 import { type AddressInfo, createServer, type Server, type Socket } from "node:net";
 import { createSecureContext, type SecureContext, TLSSocket } from "node:tls";
 import { timingSafeEqual } from "@std/crypto/timing-safe-equal";
-import { decodeUtf8, equalBytes } from "../bytes.ts";
+import { decodeUtf8, equalBytes, u16At } from "../bytes.ts";
 import {
   type Connection,
   type Endpoint,
@@ -75,7 +75,7 @@ class AcceptedConnection extends SocketConnection {
   async #receiveText(): Promise<string | null> {
     const length = new Uint8Array(2);
     if (!await this.#fill(length)) return null;
-    const text = new Uint8Array(Math.min(LIMITS.nameBytes, length[0]! << 8 | length[1]!));
+    const text = new Uint8Array(Math.min(LIMITS.nameBytes, u16At(length, 0)));
     return await this.#fill(text) ? decodeUtf8(text) : null;
   }
 
@@ -221,7 +221,7 @@ export class SecureListener implements Listener {
     });
   }
 
-  #logRefusal(remote: string, why: string | null): void {
+  #logRefusal(remote: string, why: string): void {
     const message = `it has shown neither this cluster's secret nor a user's password: ${why}`;
     this.#options.log?.info("refused a connection", { audit: "refusal", remote, code: "stranger", message });
   }

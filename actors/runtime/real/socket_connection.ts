@@ -41,12 +41,9 @@ export class SocketConnection implements Connection {
     const some = bytes.subarray(0, WRITE_BYTES);
     return new Promise((resolve, reject) => {
       this.socket.write(some, (error) => {
-        if (!error) return resolve(some.length);
-        reject(
-          this.#isOpen
-            ? asNetworkError("send", error)
-            : new NetworkError("closed", "the connection is closed"),
-        );
+        if (!error) resolve(some.length);
+        else if (this.#isOpen) reject(asNetworkError("send", error));
+        else reject(new NetworkError("closed", "the connection is closed"));
       });
     });
   }
