@@ -24,7 +24,8 @@ import type { NodeId } from "../objects/ids.ts";
 import type { Loss, Losses, MoveProgress } from "../replica_store/protocol.ts";
 import type { Standing } from "../replica_store/removal_protocol.ts";
 import { TREE_ITEMS } from "../replica_store/tree_protocol.ts";
-import { sourcesOf } from "../ring_manager/moves.ts";
+import { isGone, sourcesOf } from "../ring_manager/moves.ts";
+import { preferenceList } from "../ring_manager/ring.ts";
 import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
 import { periodic } from "../runtime/periodic.ts";
 import type { Protocol } from "../runtime/messages.ts";
@@ -173,12 +174,14 @@ class Refill {
 /**
  * Decides whether to merge an outdated copy of a partition with the other copies, to drop and refetch it, or to wait.
  * `standings` has each other owner's report on its own data; undefined if the owner did not answer. `sealed` is the
- * number of this node's last tombstone collection round.
+ * number of this node's last tombstone collection round. `isOwnerGone` means that another owner is lost for good, and
+ * that no new owner has taken its place yet.
  */
 export function fateOf(
   partition: number,
   standings: readonly (Standing | undefined)[],
   sealed: number,
+  isOwnerGone = false,
 ): "wait" | "rebuild" | "merge" {
   const known = standings.filter((one) => one !== undefined);
   if (known.length < standings.length) return "wait";
@@ -186,7 +189,7 @@ export function fateOf(
   // bring a deleted key back.
   if (known.length === 0 || Math.max(sealed, ...known.map((one) => one.sealed)) === 0) return "merge";
   const isLossy = known.some(({ isSerious, incomplete }) => isSerious && incomplete.includes(partition));
-  return isLossy ? "merge" : "rebuild";
+  return isLossy || isOwnerGone ? "merge" : "rebuild";
 }
 
 /**
@@ -213,7 +216,9 @@ export async function resolveOutdated(
   if (own === null) return;
   for (const partition of outdated) {
     const asked = sourcesOf(ring, partition, node).map((id) => standings.get(id));
-    const fate = core.fateOf(partition, asked, own.sealed);
+    const owners = preferenceList(ring, partition).map(({ id }) => id);
+    const isOwnerGone = owners.includes(node) && owners.some((id) => isGone(ring, id));
+    const fate = core.fateOf(partition, asked, own.sealed, isOwnerGone);
     if (fate !== "wait") store.tell("resolve", { partition, isRebuilt: fate === "rebuild" });
   }
 }

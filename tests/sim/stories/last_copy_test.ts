@@ -1,0 +1,54 @@
+/** Two of three owners acknowledge a write. After several faults, a node must not drop the last copy. */
+
+import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import type { Client } from "../../../net/client/client.ts";
+import { machine, onStage, type Stage, statusOf } from "../stage.ts";
+import { isAtRest } from "../under_load.ts";
+
+const KEYS = Array.from({ length: 100 }, (_, n) => `k${n}`);
+
+/** Writes all keys while node 2 is cut off, so that only nodes 0 and 1 have them. */
+async function writeWithoutThird(stage: Stage, client: Client): Promise<void> {
+  const { world, sleep, until } = stage;
+  await until(async () => (await statusOf(stage, 2)).store.notWhole === 0);
+  world.network.partition([machine(2)], [machine(0), machine(1)]);
+  await sleep(20_000);
+  for (const key of KEYS) await client.put(key, "value");
+  await sleep(20_000);
+  world.heal();
+  await sleep(10_000);
+}
+
+async function missingKeys(client: Client, r: number): Promise<string[]> {
+  const missing: string[] = [];
+  for (const key of KEYS) if ((await client.get(key, { r })).values.length === 0) missing.push(key);
+  return missing;
+}
+
+Deno.test("a damaged copy is kept if another owner is removed by force, because it may be the last copy of a write", () => {
+  const cores = { collector: { everyMs: 500, waitMs: 2_000 }, antiEntropy: { partnersOf: () => [] } };
+  return onStage({ nodes: 3, cores }, async (stage) => {
+    const { cluster, world, until } = stage;
+    const client = await cluster.connect({ to: [2] });
+    await client.put("old", "value", { w: 3 });
+    await client.delete("old", { context: (await client.get("old", { r: 3 })).context, w: 3 });
+    await until(async () => (await statusOf(stage, 2)).collection.sealed > 0);
+    await client.put("rots", "this value rots", { w: 3 });
+    await writeWithoutThird(stage, await cluster.connect({ to: [0] }));
+
+    const { id } = cluster.node(0);
+    cluster.kill(0);
+    await cluster.stop(1);
+    const disk = world.disk(machine(1));
+    for (const [path, bytes] of disk.snapshot()) {
+      const at = new TextDecoder("latin1").decode(bytes ?? undefined).indexOf("this value rots");
+      if (at >= 0) disk.flipBit(path, at);
+    }
+    await cluster.start(1);
+    await until(async () => (await statusOf(stage, 1)).store.suspects > 0);
+    await until(async () => (await client.admin("forceRemove", { id, alive: true })).ok);
+    await until(() => isAtRest(client, 2));
+    await until(async () => (await statusOf(stage, 1)).store.notWhole === 0);
+    assertEquals(await missingKeys(client, 2), []);
+  });
+});
