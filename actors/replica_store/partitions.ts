@@ -108,7 +108,8 @@ export class Partitions {
     const { isPoisoned } = this.objects.groups;
     const ready = isPoisoned ? [] : [...awaited].filter((partition) => !this.incomplete.lacks(partition));
     const since = ring.change?.since ?? ring.epoch;
-    return { epoch: ring.epoch, since, ready, life: this.#life };
+    const incomplete = this.incomplete.list().losses.map(({ partition }) => partition);
+    return { epoch: ring.epoch, since, ready, incomplete, life: this.#life };
   }
 
   weigh(): StoreWeights {

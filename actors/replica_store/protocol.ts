@@ -158,6 +158,8 @@ export const REPLICA_STORE_MESSAGES = {
       epoch: integer(1),
       since: integer(1),
       ready: FIELD.partitions,
+      /** The partitions that the store still has to fetch. Older releases do not send them. */
+      incomplete: optional(FIELD.partitions),
       /** A random id. It changes when the store starts or loses data. Older releases do not send it. */
       life: optional(text(64)),
     }),

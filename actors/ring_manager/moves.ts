@@ -27,7 +27,8 @@
  *   owners. If the partition gets fewer owners than before, the owners that stay must also copy it from all old owners.
  *   Otherwise an acknowledged write may be on only one of them.
  * - `settling` ends when every old and every new owner uses the newest ring. Then no coordinator can find R old owners
- *   that still accept requests with an older ring, and the old owners drop their copies.
+ *   that still accept requests with an older ring, and the old owners drop their copies. The step also waits while a
+ *   new owner has lost data, because this owner may need the copy of an old owner.
  *
  * Copying can be cancelled at any moment, because the old owners still get every write.
  *
@@ -48,6 +49,8 @@ export type MoveReport = {
   readonly since: number;
   /** The partitions that this member has copied for the change. The copies are complete, verified and durable. */
   readonly ready: ReadonlySet<number>;
+  /** The partitions that this member still has to fetch, for example because it has lost data. */
+  readonly incomplete?: readonly number[] | undefined;
   /** Only for the leaving member: whether it has handed over all its partitions and hints. */
   readonly isEmptied?: boolean;
 };
@@ -115,11 +118,16 @@ function isCopied(ring: Ring, motion: Motion, reports: MoveReports): boolean {
   });
 }
 
-/** Whether all old and new owners of a moving partition have learned this ring. Ignores permanently lost members. */
+/**
+ * Whether all old and new owners of a moving partition have learned this ring, and no new owner lacks data. Ignores
+ * permanently lost members.
+ */
 function isSettled(ring: Ring, { partition, others }: Motion, reports: MoveReports): boolean {
   return [...ring.owners[partition]!, ...others].every((index) => {
     const { id } = ring.members[index]!;
-    return isGone(ring, id) || (reports.get(id)?.epoch ?? 0) >= ring.epoch;
+    const report = reports.get(id);
+    const lacksData = ring.owners[partition]!.includes(index) && report?.incomplete?.includes(partition);
+    return isGone(ring, id) || (report?.epoch ?? 0) >= ring.epoch && !lacksData;
   });
 }
 

@@ -1,5 +1,6 @@
 /** Two of three owners acknowledge a write. After several faults, a node must not drop the last copy. */
 
+import { REFILLER_CORE } from "../../../actors/repair/refiller.ts";
 import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { machine, onStage, type Stage, statusOf } from "../stage.ts";
@@ -23,6 +24,35 @@ async function missingKeys(client: Client, r: number): Promise<string[]> {
   const missing: string[] = [];
   for (const key of KEYS) if ((await client.get(key, { r })).values.length === 0) missing.push(key);
   return missing;
+}
+
+/** Lets a test hold up the transfers of the refillers. Anti-entropy is off. */
+function slowTransfers() {
+  const slow = new Map<number, PromiseWithResolvers<void>>();
+  const waiting = new Set<number>();
+  const cores = (index: number) => ({
+    antiEntropy: { partnersOf: () => [] },
+    refiller: {
+      async exchange(...[options]: Parameters<typeof REFILLER_CORE.exchange>) {
+        if (slow.has(index)) waiting.add(index);
+        await slow.get(index)?.promise;
+        return await REFILLER_CORE.exchange(options);
+      },
+    },
+  });
+  const holdUp = (index: number) => void slow.set(index, Promise.withResolvers());
+  const goOn = (index: number) => {
+    slow.get(index)!.resolve();
+    slow.delete(index);
+  };
+  return { cores, waiting, holdUp, goOn };
+}
+
+async function joinFourth({ cluster }: Stage): Promise<void> {
+  await cluster.start(3);
+  const joiner = await cluster.connect({ to: [3] });
+  const joined = await joiner.admin("join", { known: cluster.node(1).address });
+  assert(joined.ok, JSON.stringify(joined));
 }
 
 Deno.test("a damaged copy is kept if another owner is removed by force, because it may be the last copy of a write", () => {
@@ -50,5 +80,26 @@ Deno.test("a damaged copy is kept if another owner is removed by force, because 
     await until(() => isAtRest(client, 2));
     await until(async () => (await statusOf(stage, 1)).store.notWhole === 0);
     assertEquals(await missingKeys(client, 2), []);
+  });
+});
+
+Deno.test("an old owner keeps its copy until the new owners are complete", () => {
+  const { cores, waiting, holdUp, goOn } = slowTransfers();
+  return onStage({ nodes: 3, machines: 4, node: { storage: { persist: false } }, cores }, async (stage) => {
+    const { cluster, sleep, until } = stage;
+    const client = await cluster.connect({ to: [0] });
+    await writeWithoutThird(stage, client);
+    holdUp(1);
+    cluster.node(1).crash("replica_store");
+    await until(() => waiting.has(1));
+    await joinFourth(stage);
+    await sleep(20_000);
+    // Node 1 is the only node that has acknowledged the writes and has lost them.
+    cluster.node(3).crash("replica_store");
+    await sleep(500);
+    goOn(1);
+    await until(() => isAtRest(client, 4));
+    await sleep(5_000);
+    assertEquals(await missingKeys(client, 3), []);
   });
 });

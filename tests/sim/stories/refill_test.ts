@@ -1,5 +1,6 @@
 /** A node fetches lost data from the other owners, while its store crashes or its disk is slow. */
 
+import { MOVER_CORE } from "../../../actors/repair/mover.ts";
 import { REFILLER_CORE } from "../../../actors/repair/refiller.ts";
 import { assert, assertEquals, fail } from "../../../actors/runtime/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
@@ -58,6 +59,14 @@ Deno.test("a node with a slow disk fetches all its lost data from the other owne
     assertEquals(await keysOnceServing(stage, client), 6);
   }));
 
+/** Ends a move although an owner lacks data, so that only the refiller protects the writes. */
+const isSettled: typeof MOVER_CORE.isSettled = (ring, motion, reports) =>
+  MOVER_CORE.isSettled(
+    ring,
+    motion,
+    new Map([...reports].map(([id, one]) => [id, { ...one, incomplete: [] }])),
+  );
+
 /** Two owners lose their data one after the other while a new member copies from them. Returns the lost keys. */
 async function lostDuringJoin(core: Partial<typeof REFILLER_CORE>): Promise<string[]> {
   const lost: string[] = [];
@@ -66,6 +75,7 @@ async function lostDuringJoin(core: Partial<typeof REFILLER_CORE>): Promise<stri
   const waiting = new Set<number>();
   const cores = (index: number) => ({
     antiEntropy: { partnersOf: () => [] },
+    mover: { isSettled },
     refiller: {
       ...core,
       async exchange(...[options]: Parameters<typeof REFILLER_CORE.exchange>) {
