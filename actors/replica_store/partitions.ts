@@ -109,7 +109,9 @@ export class Partitions {
     const ready = isPoisoned ? [] : [...awaited].filter((partition) => !this.incomplete.lacks(partition));
     const since = ring.change?.since ?? ring.epoch;
     const incomplete = this.incomplete.list().losses.map(({ partition }) => partition);
-    return { epoch: ring.epoch, since, ready, incomplete, life: this.#life };
+    // A scan skips damaged records, so newly found damage counts as a loss of data.
+    const life = `${this.#life} ${this.index.trees.damagedPlaces}`;
+    return { epoch: ring.epoch, since, ready, incomplete, life };
   }
 
   weigh(): StoreWeights {

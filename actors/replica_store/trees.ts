@@ -24,7 +24,7 @@ import {
 } from "../repair/digest.ts";
 import { type HashTree, LEAF_KEYS } from "../repair/hash_tree.ts";
 import { encodeHash, type ObjectHash } from "../objects/hash.ts";
-import { equalBytes } from "../runtime/bytes.ts";
+import { equalBytes, toHex } from "../runtime/bytes.ts";
 import type { Records } from "./records.ts";
 import type { ReplicaStoreCore } from "./options.ts";
 import { PAGE_ENTRIES, type PartitionEntry } from "./protocol.ts";
@@ -49,6 +49,8 @@ const SLICE_BYTES = 128 * 1024;
 const UNKNOWN_ENTRIES = 4 * LEAF_KEYS;
 /** The approximate size limit for one page of results. It applies to objects sent, and to records read to list keys. */
 const PAGE_BYTES = 512 * 1024;
+/** The store remembers at most this many damaged places. */
+const DAMAGED_PLACES = 1_024;
 
 export interface TreesParts {
   readonly core: Pick<ReplicaStoreCore, "objectHash" | "newTree">;
@@ -73,6 +75,8 @@ export class Trees {
   readonly #unsettled = new Set<number>();
   /** The partitions in which damaged records were skipped while the hash tree was built. */
   readonly #leftOut = new Set<number>();
+  /** The damaged records and blocks that scans have skipped. */
+  readonly #damaged = new Set<string>();
   #wrong = 0;
   #lastKey: Uint8Array = new Uint8Array(0);
   #lastRecord: EncodedObject = this.#lastKey;
@@ -204,6 +208,11 @@ export class Trees {
     return { ok: true, entries, done, stamp };
   }
 
+  /** How many damaged places the scans have found. A place counts once, however often a scan meets it. */
+  get damagedPlaces(): number {
+    return this.#damaged.size;
+  }
+
   describe(): TreeStatus {
     let leaves = 0;
     let unknown = 0;
@@ -241,8 +250,12 @@ export class Trees {
     const { core, objects } = this.parts;
     if (objects.isClosed) return null;
     let isDamaged = false;
-    const onDamaged = (error: EngineError) => {
+    const skip = (place: string) => {
       isDamaged = true;
+      if (this.#damaged.size < DAMAGED_PLACES) this.#damaged.add(`${partition} ${place}`);
+    };
+    const onDamaged = (error: EngineError) => {
+      skip(error.message);
       objects.unreadable(`damaged data of partition ${partition} is left out of its hash tree`, error);
     };
     try {
@@ -255,7 +268,7 @@ export class Trees {
         const object = isMet ? null : objects.decode(record);
         if (object !== null) this.parts.onMet(partition, key, object);
         if (object !== null || isMet) keys.push({ key, hash: core.objectHash(key, record), object: record });
-        else isDamaged = true;
+        else skip(toHex(key));
       }
       const last = page.entries.at(-1);
       if (!page.done && keys.length === 0 && last !== undefined) {

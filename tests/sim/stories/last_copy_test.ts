@@ -1,5 +1,6 @@
 /** Two of three owners acknowledge a write. After several faults, a node must not drop the last copy. */
 
+import { NODE_MEMORY_CORE } from "../../../actors/node/stores.ts";
 import { REFILLER_CORE } from "../../../actors/repair/refiller.ts";
 import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
@@ -100,6 +101,55 @@ Deno.test("an old owner keeps its copy until the new owners are complete", () =>
     goOn(1);
     await until(() => isAtRest(client, 4));
     await sleep(5_000);
+    assertEquals(await missingKeys(client, 3), []);
+  });
+});
+
+Deno.test("no write is lost if an owner's records rot while a new member copies, after another owner was refilled", () => {
+  const { cores, waiting, holdUp, goOn } = slowTransfers();
+  const rotten = new Set<string>();
+  const openEngine: typeof NODE_MEMORY_CORE.openEngine = async (...how) => {
+    const engine = await NODE_MEMORY_CORE.openEngine(...how);
+    const [get, scan] = [engine.get.bind(engine), engine.scan.bind(engine)];
+    const read = (key: Uint8Array, record: Uint8Array) =>
+      rotten.has(new TextDecoder().decode(key)) ? record.slice(0, -1) : record;
+    engine.get = (partition, key) => {
+      const record = get(partition, key);
+      return record && read(key, record);
+    };
+    engine.scan = async (options) => {
+      const page = await scan(options);
+      return {
+        ...page,
+        entries: page.entries.map(({ key, record }) => ({ key, record: read(key, record) })),
+      };
+    };
+    return engine;
+  };
+  return onStage({
+    nodes: 3,
+    machines: 4,
+    node: { storage: { persist: false } },
+    cores: (index) => ({ ...cores(index), ...index === 1 && { memory: { openEngine } } }),
+  }, async (stage) => {
+    const { cluster, until } = stage;
+    const client = await cluster.connect({ to: [0] });
+    await writeWithoutThird(stage, client);
+    for (const index of [0, 3]) holdUp(index);
+    cluster.node(0).crash("replica_store");
+    await until(() => waiting.has(0));
+    await joinFourth(stage);
+    await until(() => waiting.has(3));
+    // The new member has found nothing at node 0. Node 0 gets its data back, and only then node 1's records rot.
+    goOn(0);
+    await until(async () => (await statusOf(stage, 0)).store.notWhole === 0);
+    for (const key of KEYS) rotten.add(key);
+    goOn(3);
+    await until(() => isAtRest(client, 4));
+    // Node 1 loses the damaged records for good.
+    cluster.node(1).crash("replica_store");
+    rotten.clear();
+    await stage.sleep(5_000);
     assertEquals(await missingKeys(client, 3), []);
   });
 });
