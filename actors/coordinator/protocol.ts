@@ -256,7 +256,10 @@ export type CoordinatorProtocol = OriginProtocol & {
   created: [{ ticket: number; answer: VersionAnswer }, void];
   /** The ring has changed. Never sent to a peer. */
   ring: [{ ring: Ring }, void];
-  /** The connection to a member broke, or the member seems to be down. Messages may be lost. Never sent to a peer. */
+  /**
+   * The connection to a member broke, or the member seems to be down. Messages may be lost. If `node` is this node, its
+   * replica store has restarted and has lost data. Never sent to a peer.
+   */
   peerLost: [{ node: NodeId }, void];
   /** The gossiper's view of a member has changed. Never sent to a peer. */
   liveness: [{ node: NodeId; liveness: Liveness }, void];

@@ -91,8 +91,12 @@ export class Replication {
     this.#findStandIns();
   }
 
-  /** Called when the connection to a node is lost. The node may have stored the object all the same. */
+  /**
+   * Called when the connection to a node is lost. The node may have stored the object all the same. Also called when
+   * this node's own store has lost data. It may have had the only copy, so its acknowledgement no longer counts.
+   */
   onPeerLost(node: NodeId): void {
+    if (node === this.nodes.self) this.quorum.forget(node);
     this.onAnswer(node, LOST);
   }
 

@@ -132,6 +132,15 @@ export class WriteQuorum {
     if (isReplica && answer.ok) this.#acknowledged++;
   }
 
+  /** Removes the answer of a node, if it has answered. */
+  forget(node: NodeId): void {
+    const index = this.#heard.indexOf(node);
+    if (index < 0) return;
+    if (this.#replicas.includes(node) && this.#answers[index]!.ok) this.#acknowledged--;
+    this.#heard.splice(index, 1);
+    this.#answers.splice(index, 1);
+  }
+
   #answerOf(node: NodeId): WriteAnswer | undefined {
     const index = this.#heard.indexOf(node);
     return index < 0 ? undefined : this.#answers[index];

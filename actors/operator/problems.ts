@@ -261,10 +261,16 @@ function members(facts: Facts): Finding[] {
       return [{ ...degraded("member-unreachable", message, help), member: address, graceMs: RECONNECT_MS }];
     }
     const message = way === "down" ? `${address} is down` : `${address} does not answer`;
-    const empty = `if its disk is lost, start it empty with --seeds ${own}; then type`;
-    const replace = replaceAt(address, address, own, empty);
+    const empty = {
+      ...addNode(address, own),
+      purpose: "if its disk is lost, start it on an empty directory",
+    };
+    const replace = replaceAt(address, address, own, "then let it take its old place");
     const remove = run(`force-remove ${address}`, own, "if it will not come back, remove it");
-    const help = [startAgain(address), ...way === "down" && hasMajority(facts) ? [replace, remove] : []];
+    const help = [
+      startAgain(address),
+      ...way === "down" && hasMajority(facts) ? [empty, replace, remove] : [],
+    ];
     return [{ ...degraded("member-down", message, help), member: address }];
   });
 }

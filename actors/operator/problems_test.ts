@@ -62,6 +62,7 @@ Deno.test("problems: if a member is down, the advice covers a short absence, a l
   const [down] = findProblems({ ...WELL, reach: new Map([[MEMBERS[2]!.id, "down"]]) });
   assertEquals(down?.help.map(({ command }) => command), [
     "denamo health -p 3003",
+    "denamo server -p 3003 --seeds 127.0.0.1:3001",
     "denamo replace 127.0.0.1:3003 -p 3003 --known-cluster-node 127.0.0.1:3001",
     "denamo force-remove 127.0.0.1:3003 -p 3001",
   ]);

@@ -6,6 +6,7 @@
  * engine, `partitions.ts` knows which copies are complete and up to date, and `key_index.ts` has an index of the keys.
  */
 
+import type { CoordinatorProtocol } from "../coordinator/protocol.ts";
 import { decodeObject, encodeObject } from "../objects/codec.ts";
 import type { EncodedObject } from "../objects/ids.ts";
 import { type StoredObject, withoutValues } from "../objects/object.ts";
@@ -73,6 +74,8 @@ class ReplicaStore {
       isMisplaced: (placement) => partitions.ownership.isMisplaced(placement),
       onDamaged: (partition) => partitions.onDamaged(partition),
     });
+    // The writes under way must not count what this store acknowledged before it lost its data.
+    if (opened.lossy) context.ref<CoordinatorProtocol>("coordinator").tell("peerLost", { node });
     const { damageAtOpen } = opened.engine;
     if (damageAtOpen.length > 0) {
       context.log.warn("the store was damaged and repaired while opening", {

@@ -6,6 +6,8 @@ import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts"
 import type { Client } from "../../../net/client/client.ts";
 import { machine, onStage, type Stage, statusOf } from "../stage.ts";
 import { isAtRest } from "../under_load.ts";
+import { WriteQuorum } from "../../../actors/coordinator/write_quorum.ts";
+import type { NodeCores } from "../../../net/node.ts";
 
 const KEYS = Array.from({ length: 100 }, (_, n) => `k${n}`);
 
@@ -152,4 +154,58 @@ Deno.test("no write is lost if an owner's records rot while a new member copies,
     await stage.sleep(5_000);
     assertEquals(await missingKeys(client, 3), []);
   });
+});
+
+/** The owner that created a write loses its data before a second owner acknowledges. Does a later read miss the write? */
+async function missesAcknowledgedWrite(coordinator: NodeCores["coordinator"] = {}): Promise<boolean> {
+  let isMissed = false;
+  const node = { partitions: 1, storage: { persist: false } };
+  await onStage(
+    { nodes: 3, node, cores: { antiEntropy: { partnersOf: () => [] }, coordinator } },
+    async (stage) => {
+      const { cluster, world, sleep, until } = stage;
+      const client = await cluster.connect({ to: [0] });
+      await sleep(5_000);
+      const links = [1, 2].map((to) => world.network.link(machine(0), machine(to)));
+      /** Drops the messages from node 0 to these nodes for a while. */
+      const drop = async (some: typeof links, fromMs: number, forMs: number) => {
+        await sleep(fromMs);
+        for (const link of some) link.lossRate = 1;
+        await sleep(forMs);
+        for (const link of some) link.lossRate = 0;
+      };
+      // The first three attempts reach no other owner. The fourth attempt reaches only node 1.
+      const dropped = [
+        drop(links, 0, 6),
+        drop(links, 250, 110),
+        drop(links, 750, 110),
+        drop(links.slice(1), 1_780, 200),
+      ];
+      await sleep(1);
+      const put = client.put("k", "value", { sloppy: false, timeoutMs: 10_000 }).then(
+        () => true,
+        () => false,
+      );
+      await dropped[0];
+      cluster.node(0).crash("replica_store");
+      await sleep(1_000);
+      await until(async () => (await statusOf(stage, 0)).store.notWhole === 0);
+      await client.get("other");
+      const [isAcknowledged] = await Promise.all([put, ...dropped]);
+      world.pauseNode(machine(1));
+      isMissed = isAcknowledged && (await client.get("k", { sloppy: false })).values.length === 0;
+    },
+  );
+  return isMissed;
+}
+
+Deno.test("an owner's acknowledgement stops counting if the owner loses its data before the write has ended", async () => {
+  assert(!await missesAcknowledgedWrite());
+});
+
+Deno.test("planted bug is caught: a write counts the acknowledgement of a store that has lost its data since", async () => {
+  class Unforgetting extends WriteQuorum {
+    override forget(): void {}
+  }
+  assert(await missesAcknowledgedWrite({ writeQuorum: (options) => new Unforgetting(options) }));
 });
