@@ -156,7 +156,7 @@ Deno.test("no write is lost if an owner's records rot while a new member copies,
   });
 });
 
-/** The owner that created a write loses its data before a second owner acknowledges. Does a later read miss the write? */
+/** The owner that created a write loses its data before a second owner acknowledges. Does a read miss the write? */
 async function missesAcknowledgedWrite(coordinator: NodeCores["coordinator"] = {}): Promise<boolean> {
   let isMissed = false;
   const node = { partitions: 1, storage: { persist: false } };
