@@ -30,7 +30,8 @@ const IDENTITY = "identity";
 const LIFE = "incarnation";
 const BOOTS = "boots";
 const BIRTH = "birth";
-const OWN = new Set([IDENTITY, LIFE, BOOTS, BIRTH]);
+const OUTLIVED = "outlived";
+const OWN = new Set([IDENTITY, LIFE, BOOTS, BIRTH, OUTLIVED]);
 const BOOT_BYTES = 8;
 const savedBoots = array(null, hex(BOOT_BYTES));
 /** How many boot ids the journal keeps, the newest ones. Each start of the node draws a new boot id. */
@@ -156,7 +157,14 @@ export class NodeJournal implements AsyncDisposable {
     const next = Math.max(decodeCount(newest.get(LIFE)), life + 1);
     const [own, ...past] = decodeBoots(newest.get(BOOTS));
     const boots = encodeBoots([...new Set([own!, bootId, ...past])]);
-    await this.#set([...this.doubts, [LIFE, bytesOf(u64, next)], [BOOTS, boots]]);
+    const outlived: Fact = [OUTLIVED, bytesOf(u64, Math.max(decodeCount(newest.get(OUTLIVED)), life))];
+    const doubts = this.hasOutlived(life) ? [] : this.doubts;
+    await this.#set([...doubts, outlived, [LIFE, bytesOf(u64, next)], [BOOTS, boots]]);
+  }
+
+  /** Whether {@link outlive} has saved a later start than this one. The doubts of that call cover this start, too. */
+  hasOutlived(life: number): boolean {
+    return life < decodeCount(this.facts.get(OUTLIVED));
   }
 
   /** Whether this directory is a copy: its creation time differs from the one that was saved in the journal. */

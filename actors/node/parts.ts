@@ -252,12 +252,16 @@ export async function onForgotten(
 ): Promise<void> {
   // Several members may make the same report. Ignore it if this node has handled it already.
   if (state.trust.knows(start)) return;
-  collection.doubt();
-  env.log.error("the directory is an older copy: this node fetches all data again, and no longer votes", {
-    life: journal.life,
-    known: start.life,
-  });
-  system.ref<ReplicaStoreProtocol>("replica_store").tell("loseAll", {});
+  // A member that runs on an older copy itself may report a start from before this node's last refill. This node must
+  // not doubt its data again: two owners that both doubt their copies merge them, and deleted values come back.
+  if (!journal.hasOutlived(start.life)) {
+    collection.doubt();
+    env.log.error("the directory is an older copy: this node fetches all data again, and no longer votes", {
+      life: journal.life,
+      known: start.life,
+    });
+    system.ref<ReplicaStoreProtocol>("replica_store").tell("loseAll", {});
+  }
   try {
     await state.trust.onForgotten(start);
     system.ref<GossiperProtocol>("gossiper").tell("outlive", { life: journal.life });

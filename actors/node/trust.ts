@@ -198,7 +198,7 @@ export class Trust {
 
   /** Called when a member remembers a start of this node that the journal lacks: the data directory is an old copy. */
   async onForgotten(start: ProcessStart): Promise<void> {
-    this.#isOlderCopy = true;
+    if (!this.journal.hasOutlived(start.life)) this.#isOlderCopy = true;
     this.#learning.add(start.bootId);
     await this.journal.outlive(start).finally(() => this.#learning.delete(start.bootId));
   }

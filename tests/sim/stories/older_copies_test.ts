@@ -1,0 +1,46 @@
+/** Nodes start from older copies of their disks after tombstones were collected. No deleted value may come back. */
+
+import { assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import type { Client } from "../../../net/client/client.ts";
+import { machine, onStage, type Stage } from "../stage.ts";
+
+const cores = { collector: { everyMs: 500, waitMs: 2_000 } };
+const KEYS = Array.from({ length: 10 }, (_, n) => `k${n}`);
+
+/** Copies the disk of a node. Returns a function that starts the node from this copy, and waits for its refill. */
+function copyDisk({ cluster, world, sleep }: Stage, index: number): () => Promise<void> {
+  const copy = world.disk(machine(index)).snapshot();
+  return async () => {
+    cluster.kill(index);
+    world.disk(machine(index)).restore(copy);
+    await cluster.start(index);
+    await sleep(15_000);
+  };
+}
+
+async function deleteAndCollect({ sleep }: Stage, client: Client): Promise<void> {
+  for (const key of KEYS) await client.delete(key, { w: 3 });
+  await sleep(15_000);
+}
+
+async function assertDeleted(client: Client): Promise<void> {
+  for (const key of KEYS) assertEquals((await client.get(key, { r: 3 })).texts(), []);
+}
+
+Deno.test("deleted values stay deleted if two nodes start from older copies, one after the other", () =>
+  onStage({ nodes: 3, cores }, async (stage) => {
+    const { cluster, sleep } = stage;
+    const client = await cluster.connect({ to: [0] });
+    for (const key of KEYS) await client.put(key, "old", { w: 3 });
+    // The copy of node 2 remembers a start of node 1. Node 1 neither has this start in its copy, nor is told of it.
+    const restores = [];
+    for (const index of [1, 2, 1]) {
+      await cluster.stop(index);
+      restores.push(copyDisk(stage, index));
+      await cluster.start(index);
+      await sleep(5_000);
+    }
+    await deleteAndCollect(stage, client);
+    for (const restore of restores.slice(0, 2)) await restore();
+    await assertDeleted(client);
+  }));
