@@ -45,6 +45,8 @@ export interface CollectionOptions {
   readonly trust: Trust;
   readonly members: () => readonly NodeId[];
   readonly save: (said: Said) => Promise<void>;
+  /** Called when this node has forgotten a round in which it took part: its directory is an older copy. */
+  readonly onForgotten?: () => void;
 }
 
 /** The progress of a cluster that has never collected a tombstone. */
@@ -113,10 +115,16 @@ export class Collection {
   /**
    * Catches up with the progress of tombstone collection that another member reports. Skipping steps is safe: a step
    * begins only after all members have finished the previous one. So if this node is behind, it joined later or has
-   * lost its state. In both cases it holds no objects from before the reported round.
+   * lost its state. If it was sure of its numbers, its disk is a snapshot that was made while it ran. No member can tell
+   * this from the node's starts, and the disk may hold values whose tombstones were collected.
    */
   hear(from: NodeId, said: Said): void {
     if (this.#trust !== "sure") this.#learn(from, said);
+    else if (said.sealed > this.announced && this.options.onForgotten !== undefined) {
+      // Keep the old stamp until the next report, so that the store can mark its copies first.
+      this.doubt();
+      return this.options.onForgotten();
+    }
     const { closed, sealed } = said;
     if (closed <= this.announced && sealed <= this.sealed) return;
     this.#adopt({ announced: Math.max(closed, sealed), closed: sealed, sealed });
