@@ -115,15 +115,17 @@ export class Collection {
   /**
    * Catches up with the progress of tombstone collection that another member reports. Skipping steps is safe: a step
    * begins only after all members have finished the previous one. So if this node is behind, it joined later or has
-   * lost its state. If it was sure of its numbers, its disk is a snapshot that was made while it ran. No member can tell
-   * this from the node's starts, and the disk may hold values whose tombstones were collected.
+   * lost its state.
+   *
+   * If the node was sure of its numbers and is still behind, its disk is a snapshot from its last run. The other
+   * members cannot notice that, because the snapshot lacks no start. It may hold values whose tombstones are gone.
    */
   hear(from: NodeId, said: Said): void {
     if (this.#trust !== "sure") this.#learn(from, said);
-    else if (said.sealed > this.announced && this.options.onForgotten !== undefined) {
+    else if (said.sealed > this.announced) {
       // Keep the old stamp until the next report, so that the store can mark its copies first.
       this.doubt();
-      return this.options.onForgotten();
+      return this.options.onForgotten?.();
     }
     const { closed, sealed } = said;
     if (closed <= this.announced && sealed <= this.sealed) return;
