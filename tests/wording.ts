@@ -11,7 +11,7 @@ import { SimulatedRandom } from "../actors/simulated/random.ts";
 
 /** The kinds of texts: how many are drawn, whether from tests or from the product, and the pattern of one. */
 const KINDS = [
-  { name: "comments", count: 50, isTest: false, pattern: /\/\*\*.*?\*\/|(?:^ *\/\/ [^\n]*\n)+/gms },
+  { name: "comments", count: 50, isTest: false, pattern: /\/\*\*.*?\*\/|(?:^ *\/\/ (?!deno-)[^\n]*\n)+/gms },
   {
     name: "error messages",
     count: 10,

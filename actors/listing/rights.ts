@@ -42,7 +42,7 @@ function nextPrefix(own: readonly Uint8Array[], { partition, after }: Place): Pl
   const last = storedKeyOf(clientKeyOf(after!));
   const [first] = own.flatMap((prefix) => rangeOf(storedKeyOf(prefix)).after ?? [])
     .filter((start) => compareBytes(start, last) >= 0).sort(compareBytes);
-  // If the user has no prefix after this place, the listing continues in the next partition.
+  // If the user may read no later key of this partition, the listing continues in the next partition.
   return first === undefined ? { partition: partition + 1, after: null } : { partition, after: first };
 }
 

@@ -1,8 +1,10 @@
 /**
- * Joining a cluster, on the side of the member that a new node asks. This member plans the next ring, and the members
- * vote on it (`actors/ring_manager/commit.ts`). If no member holds data, no partition has to move, and this one vote
- * completes the join. The members then refuse client writes during the vote, so that they stay empty. If the cluster
- * holds data, the vote only starts the move of partitions to the new node (`actors/ring_manager/moves.ts`).
+ * A member admits a new node to the cluster. It plans the next ring, and the members vote on this ring
+ * (`actors/ring_manager/commit.ts`).
+ *
+ * In an empty cluster no partition has to move, so this one vote completes the join. During the vote the members refuse
+ * client writes, so that they stay empty. In a cluster with data, the vote only starts the move of partitions to the
+ * new node (`actors/ring_manager/moves.ts`).
  */
 
 import type { Change } from "../ring_manager/plan.ts";

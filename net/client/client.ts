@@ -221,7 +221,7 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Like {@link Client.submitGet}. If `value` is null, the key is deleted.
+   * Write a key with a callback instead of a promise, for benchmarks and tests. A null `value` deletes the key.
    *
    * @ignore
    */

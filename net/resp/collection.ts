@@ -34,7 +34,7 @@ export type CollectionType = keyof typeof COLLECTION_TYPES;
 
 export const TYPE_NAMES = Object.keys(COLLECTION_TYPES) as CollectionType[];
 
-/** An item of a collection, with its youngest value. */
+/** An item of a collection, with its value. If concurrent writes left several values, this is the latest one. */
 export interface Item extends SiblingValue {
   readonly name: Uint8Array;
   /** The context of the read that returned this item. {@link Collection.remove} needs it. */

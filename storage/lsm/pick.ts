@@ -73,8 +73,9 @@ export function debtBytes(version: Version, settings: LsmSettings): number {
 }
 
 /**
- * Choose the next job of a full compaction, or return null if it is finished. It is finished when all old tables (`age`
- * at most `before`) are merged into the deepest level, and that level has no delete markers or dropped partitions left.
+ * Choose the next job of a full compaction, or return null if it is finished. It is finished when all tables that
+ * existed at its start are merged into the deepest level, and that level has no delete markers or dropped partitions
+ * left. `before` is the sequence number (`age`) of the newest of those tables.
  */
 export function pickFully(version: Version, settings: LsmSettings, before: number): Job | null {
   const deepest = Math.max(1, version.levels.findLastIndex((tables) => tables.length > 0));
