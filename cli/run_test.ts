@@ -275,12 +275,15 @@ Deno.test("replace: it asks a known member for the old member's id, and sends th
   const late = await denamo("replace 2222 -p 3004 --known-cluster-node 127.0.0.1:3001", {
     admin: { ...admin, replace: member },
   });
-  assertMatch(JSON.parse(late.stderr).error.message, /: to remove the dead member, use denamo force-remove$/);
+  assertMatch(JSON.parse(late.stderr).error.message, /; if status still shows a dead member, remove it with/);
   const early = await denamo("replace 2222 -p 3004 --known-cluster-node 127.0.0.1:3001", {
     admin: { ...admin, replace: taken },
   });
   assertEquals(early.code, 1);
-  assertMatch(JSON.parse(early.stderr).error.message, /of 22, which seems to be alive; try again when/);
+  assertMatch(
+    JSON.parse(early.stderr).error.message,
+    /of 22: name this member as the one to replace, and wait until/,
+  );
 });
 
 Deno.test("--plan shows what would move, and changes nothing", async () => {

@@ -263,7 +263,7 @@ function members(facts: Facts): Finding[] {
     const message = way === "down" ? `${address} is down` : `${address} does not answer`;
     const empty = {
       ...addNode(address, own),
-      purpose: "if its disk is lost, start it on an empty directory",
+      purpose: "if its disk is lost, start it empty, with its usual settings",
     };
     const replace = replaceAt(address, address, own, "then let it take its old place");
     const remove = run(`force-remove ${address}`, own, "if it will not come back, remove it");

@@ -135,8 +135,8 @@ export const leave = command({
 
 /** Maps an error code to advice that is appended to the error message. */
 const REPLACE_ADVICE = {
-  "address-taken": ", which seems to be alive; try again when the cluster knows that it is down",
-  "already-member": ": to remove the dead member, use denamo force-remove",
+  "address-taken": ": name this member as the one to replace, and wait until status shows it as down",
+  "already-member": "; if status still shows a dead member, remove it with denamo force-remove",
 };
 
 export const replace = command({

@@ -94,5 +94,8 @@ export async function identify(
 function explain(error: unknown): never {
   if (error instanceof NetworkError && error.code === "reset") throw new NetworkError("reset", SILENT);
   if (!(error instanceof WireError) || error.code !== "bad-length") throw error;
-  throw new NetworkError("failed", `this is not a denamo node (${error.message})`);
+  throw new NetworkError(
+    "failed",
+    `this is not a denamo node, or it is its port for HTTP or Redis (${error.message})`,
+  );
 }

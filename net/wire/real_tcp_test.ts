@@ -82,7 +82,10 @@ Deno.test("real sockets: connect explains that a port is closed, or that a web s
   };
   const server = Deno.serve({ port: 0, hostname: "127.0.0.1", onListen: () => {} }, () => new Response());
   const { port } = server.addr;
-  assertMatch(await refusal(port), /this is not a denamo node \(bad-length/);
+  assertMatch(
+    await refusal(port),
+    /this is not a denamo node, or it is its port for HTTP or Redis \(bad-length/,
+  );
   await server.shutdown();
   assertMatch(await refusal(port), /refused/);
 });
