@@ -31,6 +31,8 @@ import type { ChangeOutcome, IdentifiedChange, LeadProtocol } from "./protocol.t
 export interface LeadOptions {
   readonly node: NodeId;
   readonly ring: () => Ring;
+  /** The time that the members agree on; null if this node does not know it yet. */
+  readonly wallMs: () => number | null;
 }
 
 /** The timeout for a change that is forwarded to another node. It is not retried, because it may have been applied. */
@@ -114,8 +116,13 @@ class Lead {
     const read = await this.coordinator.get(key, { patient, timeoutMs: remainingMs() });
     if (!read.ok) return { ...read, definite: true };
     const { context } = read;
+    const current = youngest(read);
+    // Without the time, the read also returns values that have expired. A change of such a value would be lost.
+    if (current?.expiresMs !== undefined && this.options.wallMs() === null) {
+      return failure("unavailable", "this node does not know the cluster's time yet", true);
+    }
     try {
-      const { write, answer, sizeBytes } = effectOf(change, youngest(read));
+      const { write, answer, sizeBytes } = effectOf(change, current);
       if (write === undefined) return { ok: true, isWritten: false, answer, sizeBytes, context };
       if (remainingMs() <= 0) return late;
       const { value, ...terms } = write;

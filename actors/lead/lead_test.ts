@@ -18,7 +18,10 @@ Deno.test("an increment that was reported as definitely failed is not applied wh
       },
     }),
   };
-  const { system } = await stage(oneForOne(coordinator, lead({ node: "a", ring: () => ({}) as Ring })), "a");
+  const { system } = await stage(
+    oneForOne(coordinator, lead({ node: "a", ring: () => ({}) as Ring, wallMs: () => 0 })),
+    "a",
+  );
   const change = { kind: "increment", amount: "1", isWhole: true } as const;
   const isDefinite = async (requestId: string) => {
     const body = { key: Uint8Array.of(1), change, timeoutMs: 1_000, requestId };
@@ -28,5 +31,25 @@ Deno.test("an increment that was reported as definitely failed is not applied wh
   assertEquals(await Promise.all([isDefinite("1"), isDefinite("1")]), [true, false]);
   assertEquals([await isDefinite("1"), reads], [false, 1]);
   assertEquals([await isDefinite("2"), reads], [true, 2]);
+  await system.stop();
+});
+
+Deno.test("a node that does not know the time yet refuses to change a value that may have expired", async () => {
+  const value = { value: Uint8Array.of(49), crc32c: 0, writtenMs: 1, expiresMs: 5 };
+  const coordinator: ActorSpec<{ get: [GetRequest, void] }> = {
+    name: "coordinator",
+    start: (context) => ({
+      get({ origin, ticket }) {
+        const outcome = { ok: true, values: [value], context: new Uint8Array(0) } as const;
+        context.ref<OriginProtocol>(origin).tell("answer", { ticket, outcome });
+      },
+    }),
+  };
+  const actor = lead({ node: "a", ring: () => ({}) as Ring, wallMs: () => null });
+  const { system } = await stage(oneForOne(coordinator, actor), "a");
+  const change = { kind: "increment", amount: "1", isWhole: true } as const;
+  const body = { key: Uint8Array.of(1), change, timeoutMs: 1_000, requestId: "1" };
+  const outcome = await system.ref<LeadProtocol>("lead").ask("apply", body, { timeoutMs: 1_000 });
+  assertEquals(!outcome.ok && [outcome.code, outcome.definite], ["unavailable", true]);
   await system.stop();
 });

@@ -104,7 +104,7 @@ export function partsOf(materials: Materials, outside: Outside): NodeParts {
     ...storesOf(materials),
     peers: outside.peers,
     listeners: outside.listeners,
-    lead: { node, ring },
+    lead: { node, ring, wallMs },
     gossiper: gossiperOf(materials),
     expirer: { ring, wallMs, budget, core: cores.expirer },
     refiller: { node, budget, core: cores.refiller },

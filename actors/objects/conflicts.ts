@@ -58,21 +58,25 @@ export function shownValues(
   wallMs: () => number | null,
 ): Shown {
   let { siblings } = object;
-  if (siblings.some(hasTally)) siblings = [counted(siblings)];
+  const nowMs = siblings.some(canExpire) ? wallMs() ?? -Infinity : -Infinity;
+  if (siblings.some(hasTally)) siblings = [counted(siblings, nowMs)];
   else if (policy === "last-write-wins" && siblings.length > 1) {
     siblings = [siblings.reduce((a, b) => isYounger(b, a) ? b : a)];
   }
   const values: SiblingValue[] = [];
   let goneMs = -1;
-  let nowMs: number | null | undefined;
   for (const sibling of siblings) {
     const { tombstone, expiresMs } = sibling;
-    if (expiresMs !== undefined && nowMs === undefined) nowMs = wallMs();
-    const isGone = tombstone || expiresMs !== undefined && expiresMs <= (nowMs ?? -Infinity);
+    const isGone = tombstone || expiresMs !== undefined && expiresMs <= nowMs;
     if (isGone) goneMs = Math.max(goneMs, ageOf(sibling));
     else values.push(valueOf(sibling));
   }
   return goneMs < 0 ? { values } : { values, goneMs };
+}
+
+/** Whether a version has an expiry time. */
+export function canExpire({ expiresMs }: Sibling): boolean {
+  return expiresMs !== undefined;
 }
 
 function isYounger(a: Sibling, b: Sibling): boolean {

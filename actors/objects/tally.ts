@@ -17,6 +17,9 @@
  * The rule: the number is the youngest value that was set, plus all increments that no client knew when it set or
  * deleted the counter. If that value was deleted, it counts as 0. If it is not a number, the increments have no effect.
  *
+ * When the value expires, its increments expire with it. But a replica that never got this value may have accepted
+ * increments after the expiry. Then the counter begins again with the increments that only such replicas know.
+ *
  * A node gets a new actor id at every start, so tallies would grow for ever. To prevent that, all entries are replaced
  * by a single entry with their total when all replicas are equal ({@link shortened}). If an actor without an entry
  * increments the counter, its sum begins at 0. This loses no earlier increment of that actor. The actor's own copy of
@@ -57,15 +60,31 @@ export function hasTally({ tally }: Sibling): boolean {
   return tally !== undefined;
 }
 
-/** Combines all siblings of a counter into a single one, whose value is the present number. */
-export function counted(siblings: readonly Sibling[]): Sibling {
-  const counter = counterOf(siblings);
+/** Combines all siblings of a counter into a single one, whose value is the number at the time `nowMs`. */
+export function counted(siblings: readonly Sibling[], nowMs = -Infinity): Sibling {
+  const counter = counterAt(siblings, nowMs);
   const { wallMs } = counter;
   const { ageMs: _, ...base } = counter.base!;
   const sum = counter.entries.some(isOpen) ? sumOf(counter) : null;
   if (sum === null) return { ...base, wallMs };
   const value = encodeUtf8(decimalOf(sum));
   return { ...base, tombstone: false, value, crc32c: crc32c(value), wallMs };
+}
+
+/** The state of a counter at the time `nowMs`. If its value has expired, increments made after the expiry still count. */
+function counterAt(siblings: readonly Sibling[], nowMs: number): Counter {
+  const counter = counterOf(siblings);
+  const expiredMs = counter.base?.expiresMs ?? Infinity;
+  if (expiredMs > nowMs) return counter;
+  const later = siblings.filter((one) =>
+    hasTally(one) && !one.tombstone && one.wallMs > expiredMs && (one.expiresMs ?? Infinity) > one.wallMs
+  );
+  const expired = counterOf(siblings.filter((one) => !later.includes(one)));
+  const rest = counterOf(later);
+  const entries = joined([{ ...expired, entries: allSeen(expired) }, rest]);
+  if (later.length === 0 || !entries.some(isOpen)) return counter;
+  const base = { ...rest.base!, ...NEW, ageMs: ageOf(counter.base!) };
+  return { ...counter, base, changedMs: Math.max(counter.changedMs, expiredMs) + 1, entries };
 }
 
 /** Combines the siblings of a counter into one state. `seen`: further increments, from the client's context. */
@@ -171,7 +190,7 @@ export function countedVersionOf(
   { adds, value, expiresMs, nowMs = -Infinity, dot, requestId }: Omit<Write, "wallMs">,
   wallMs: number,
 ): Sibling | "gone" | "not-a-number" {
-  let counter = counterOf(siblings);
+  let counter = counterAt(siblings, nowMs);
   const { base } = counter;
   const isExpired = (base?.expiresMs ?? Infinity) <= nowMs;
   const ageMs = base === null ? 0 : ageOf(base);

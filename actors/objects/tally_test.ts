@@ -15,7 +15,7 @@ import { decodeObject, encodeObject } from "./codec.ts";
 import { shownValues } from "./conflicts.ts";
 import { isDeleted, withoutHistory } from "./history.ts";
 import { merge } from "./merge.ts";
-import { createVersion, seenIn, type StoredObject, type Write } from "./object.ts";
+import { createVersion, seenIn, type Sibling, type StoredObject, type Write } from "./object.ts";
 import { ageOf, counted, hasTally } from "./tally.ts";
 import { decodeTally, encodeTally, type Tally } from "./tally_codec.ts";
 
@@ -95,10 +95,13 @@ class World {
   now = 1000;
   readonly #core: Core;
   readonly #events = new Map<string, Event>();
+  /** Maps the request id of each version to the events that this version includes. */
+  readonly #versions = new Map<string, Known>();
   #context: { readonly seen: Seen; readonly known: Known } = {
     seen: { clock: EMPTY_CLOCK },
     known: new Set(),
   };
+  readonly #expiryChanges = new Set<string>();
   #agreed: StoredObject | null = null;
   #count = 0;
 
@@ -142,11 +145,13 @@ class World {
 
   /**
    * After the increments have been added up, nobody knows which of them a client has seen that has seen only some. So
-   * the model has no such clients.
+   * the model has no such clients. The same holds for a client that has missed a change of the expiry time: the sum
+   * carries the time of that change, so it looks like a new increment of 0.
    */
   #renewContext(agreed: StoredObject | null): void {
     const { seen, known } = this.#context;
-    const isCurrent = this.#adds(this.replicas[0]!.known).isSubsetOf(known);
+    const all = this.replicas[0]!.known;
+    const isCurrent = this.#adds(all).union(this.#expiryChanges.intersection(all)).isSubsetOf(known);
     if (seen.tally !== undefined && !isCurrent && agreed !== null && !isDeleted(agreed)) {
       this.#read(this.replicas);
     }
@@ -173,13 +178,36 @@ class World {
   }
 
   /** Returns the value that the replica must show according to the model. */
-  expected({ known }: Replica): string | null {
+  expected(replica: Replica): string | null {
+    const known = this.#withRestart(replica);
     const base = this.#base(known);
     if (base !== undefined && base.expires <= this.now) return null;
     const open = this.#open(known);
     if (open.length === 0 || base?.value === "text") return base?.value ?? null;
     const sum = open.reduce((sum, { amount }) => sum + amount, Number(base?.value ?? 0));
     return `${sum}`;
+  }
+
+  /**
+   * The events that a replica knows. If the value has expired, but another version got increments after the expiry,
+   * one more event sets the counter to 0. It resets only the increments that the expired versions include.
+   */
+  #withRestart({ known, object }: Replica): Known {
+    const base = this.#base(known);
+    if (object === null || base === undefined || base.expires > this.now) return known;
+    const expiredMs = 1000 * base.expires;
+    const isLater = ({ tally, tombstone, wallMs, expiresMs = Infinity }: Sibling) =>
+      tally !== undefined && !tombstone && wallMs > expiredMs && expiresMs > wallMs;
+    const eventsOf = (siblings: readonly Sibling[]): Known =>
+      new Set(siblings.flatMap(({ requestId }) => [...this.#versions.get(requestId)!]));
+    const later = eventsOf(object.siblings.filter(isLater));
+    const sees = this.#adds(eventsOf(object.siblings.filter((one) => !isLater(one))));
+    const expires = this.#base(later)?.expires ?? Infinity;
+    const id = `restart ${this.#events.size}`;
+    const changed = Math.max(base.changed, expiredMs) + 1;
+    this.#events.set(id, { kind: "value", value: "0", age: base.age, changed, expires, sees });
+    const restarted = known.union(new Set([id]));
+    return later.size > 0 && this.#open(restarted).length > 0 ? restarted : known;
   }
 
   #base(known: Known): ValueEvent | undefined {
@@ -230,14 +258,17 @@ class World {
   #learn(replica: Replica, id: string, event: Event): void {
     this.#events.set(id, event);
     replica.known = replica.known.union(new Set([id]));
+    this.#versions.set(id, replica.known);
   }
 
   #add(replica: Replica, amount: number): void {
-    const base = this.#base(replica.known);
+    const known = this.#withRestart(replica);
+    const base = this.#base(known);
     const created = this.#createVersion(replica, { value: encodeUtf8(`${amount}`), adds: true });
     const isExpired = base !== undefined && base.expires <= this.now;
     assertEquals(created === null, base?.value === "text" && !isExpired, "only numbers can be incremented");
     if (created === null) return;
+    replica.known = known;
     if (isExpired) {
       const { age } = base;
       const sees = this.#adds(replica.known);
@@ -260,6 +291,7 @@ class World {
     replica.known = replica.known.union(known);
     const sees = this.#adds(known);
     this.#learn(replica, id, { kind: "value", value, age: wallMs, changed: wallMs, expires, sees });
+    this.#versions.set(id, known.union(new Set([id])));
   }
 
   /** A store fetches the versions that a writer has seen before it creates the new version. */
@@ -271,19 +303,22 @@ class World {
   #expire(replica: Replica, expires: number): void {
     const { object } = replica;
     if (object === null || !object.siblings.some(hasTally)) return;
-    const base = this.#base(replica.known);
+    const [known, shown] = [this.#withRestart(replica), this.expected(replica)];
+    const base = this.#base(known);
     const created = this.#createVersion(replica, { value: encodeUtf8("ignored"), ageMs: 1 }, expires);
-    assertEquals(created === null, this.expected(replica) === null, "only an existing counter can expire");
+    assertEquals(created === null, shown === null, "only an existing counter can expire");
     if (created === null) return;
-    const { value = "0", age = 0 } = base ?? {};
+    replica.known = known;
+    const [value, age] = [base?.value ?? "0", base?.age ?? 0]; // a deleted value is written again, as 0
     const changed = created.wallMs;
+    this.#expiryChanges.add(created.id);
     this.#learn(replica, created.id, { kind: "value", value, age, changed, expires, sees: new Set() });
   }
 
   /** Delete an expired counter, as the expirer does. */
   #removeExpired(replica: Replica): void {
     const { object, known } = replica;
-    const { tombstone, expiresMs = Infinity } = object === null ? {} : counted(object.siblings);
+    const { tombstone, expiresMs = Infinity } = object === null ? {} : counted(object.siblings, Infinity);
     if (object === null || tombstone || expiresMs > 1000 * this.now) return;
     const age = Math.max(...object.siblings.map(ageOf));
     const expires = expiresMs / 1000;
@@ -414,6 +449,27 @@ Deno.test("counter: an increment of an expired counter is not lost if another no
   for (const step of steps) world.step(step);
   world.exchange();
   assertEquals(world.replicas.map((replica) => world.shown(replica)), ["1", "1", "1", "1"]);
+});
+
+Deno.test("counter: increments survive a value that had expired before them on another replica (seed 9405137)", () => {
+  for (const isRemoved of [false, true]) {
+    const world = new World(CORE);
+    const steps: Step[] = [
+      { kind: "add", at: 0, amount: 1 },
+      { kind: "agree" },
+      { kind: "read", from: [0] },
+      { kind: "set", at: 0, value: "100", ttlMs: 5 },
+      { kind: "wait" },
+      { kind: "add", at: 1, amount: 20 },
+      ...isRemoved ? [{ kind: "remove expired", at: 0 } as const] : [],
+      { kind: "agree" },
+      { kind: "remove expired", at: 2 },
+      { kind: "add", at: 3, amount: 300 },
+    ];
+    for (const step of steps) world.step(step);
+    world.exchange();
+    assertEquals(world.replicas.map((replica) => world.shown(replica)), ["320", "320", "320", "320"]);
+  }
 });
 
 Deno.test("counter: of two values that were set in the same millisecond, the same one wins in either order", () => {

@@ -38,7 +38,7 @@ export interface ExpiryStep {
 /** When all values of an object have expired. Infinity if one never expires, or if the object has only tombstones. */
 export function expiresAt({ siblings }: StoredObject): number {
   let last = -Infinity;
-  for (const { tombstone, expiresMs } of siblings.some(hasTally) ? [counted(siblings)] : siblings) {
+  for (const { tombstone, expiresMs } of siblings.some(hasTally) ? [counted(siblings, Infinity)] : siblings) {
     if (!tombstone) last = Math.max(last, expiresMs ?? Infinity);
   }
   return last === -Infinity ? Infinity : last;

@@ -8,7 +8,7 @@
 
 import { covers, descends, EMPTY_CLOCK } from "../objects/clock.ts";
 import { encodeObject } from "../objects/codec.ts";
-import { replacedBy, unseen } from "../objects/conflicts.ts";
+import { canExpire, replacedBy, unseen } from "../objects/conflicts.ts";
 import type { Seen } from "../objects/context.ts";
 import type { EncodedObject } from "../objects/ids.ts";
 import { seenAfter, seenIn, type StoredObject } from "../objects/object.ts";
@@ -119,10 +119,12 @@ export class VersionCreator {
       return this.#refuse(body, "behind", "the local replica lacks writes that the context includes");
     }
     const expiresMs = this.#expiryOf(body);
-    if (expiresMs === null) {
+    const nowMs = adds || ageMs !== undefined ? this.options.wallMs() : undefined;
+    // Without the time, this node might add to a counter that has expired. The increment would then be lost.
+    const mayHaveExpired = nowMs === null && held?.siblings.some(canExpire);
+    if (expiresMs === null || mayHaveExpired) {
       return this.#refuse(body, "unavailable", "this node does not know the cluster's time yet");
     }
-    const needsTime = adds || ageMs !== undefined;
     const created = core.createVersion(held, {
       context: replacedBy(conflicts, context, held),
       own,
@@ -135,7 +137,7 @@ export class VersionCreator {
       contentType: body.contentType,
       ageMs,
       adds,
-      nowMs: needsTime ? this.options.wallMs() ?? -Infinity : undefined,
+      nowMs: nowMs ?? undefined,
       dot: dots.next(),
     });
     if (!created.ok) {

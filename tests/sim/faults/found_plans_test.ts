@@ -89,6 +89,13 @@ Deno.test("the checkers tolerate that a late retry creates a second version of a
   assertEquals(report.violations.length, 0, explainRun(report));
 });
 
+for (const seed of [9403036, 9405137, 9406265]) {
+  Deno.test(`an increment after the expiry of a counter is not lost (seed ${seed})`, async () => {
+    const report = await simulate(planOf(seed));
+    assertEquals(report.violations.length, 0, explainRun(report));
+  });
+}
+
 const LARGE = 100_000;
 const BUSY_MS = 300;
 
