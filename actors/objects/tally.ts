@@ -71,7 +71,7 @@ export function counted(siblings: readonly Sibling[], nowMs = -Infinity): Siblin
   return { ...base, tombstone: false, value, crc32c: crc32c(value), wallMs };
 }
 
-/** The state of a counter at the time `nowMs`. If its value has expired, increments made after the expiry still count. */
+/** The state of a counter at the time `nowMs`. Increments that were made after its value expired still count. */
 function counterAt(siblings: readonly Sibling[], nowMs: number): Counter {
   const counter = counterOf(siblings);
   const expiredMs = counter.base?.expiresMs ?? Infinity;
@@ -278,6 +278,7 @@ export function tallyEntries({ tally }: Sibling): number {
  * A client may set the counter with a context from before the compaction. Normally that resets the increments that the
  * client has seen. But if it has seen only some of the summed increments, the sum cannot be split, and all of it is
  * added to the new value. The counter may then keep increments that were reset, but it loses none.
+ * If the client has missed only a change of the expiry time, its delete leaves the number 0 behind.
  */
 export function shortened(sibling: Sibling): Sibling {
   const { tally: _, ...rest } = sibling;
