@@ -497,3 +497,16 @@ Deno.test("counter: of two values that were set in the same millisecond, the sam
   }
   assertEquals(counted([sibling("1", 50), sibling("1", 60)]).expiresMs, 60, "the later expiry time wins");
 });
+
+Deno.test("counter: an increment expires with its value, even if the node that made it has a fast clock", () => {
+  const write = (counter: number, text: string) => {
+    const value = encodeUtf8(text);
+    const ids = { requestId: `${counter}`.padStart(32, "0"), dot: { actor: "a".repeat(32), counter } };
+    return { ...ids, context: EMPTY_CLOCK, value, crc32c: crc32c(value) };
+  };
+  const set = createVersion(null, { ...write(1, "100"), wallMs: 1_000, expiresMs: 2_000 });
+  assert(set.ok);
+  const added = createVersion(set.object, { ...write(2, "5"), adds: true, wallMs: 9_000, nowMs: 1_500 });
+  assert(added.ok);
+  assertEquals(shownValues("siblings", added.object, () => 2_000).values, []);
+});
