@@ -23,7 +23,7 @@ import type { OperatorOptions } from "../operator/options.ts";
 import * as passwords from "../runtime/real/passwords.ts";
 import { Tracer } from "../runtime/tracing.ts";
 import { EngineError } from "../../storage/engine.ts";
-import { NO_TRUST, roundFacts, savedRounds } from "./trust.ts";
+import { roundFacts, savedRounds } from "./trust.ts";
 
 const OLDER_COPY = "the directory is an older copy: this node fetches all data again, and no longer votes";
 
@@ -66,17 +66,11 @@ export function materialsOf(
   const { env, journal } = prepared;
   const { nodeId: node, bootId, address } = state.facts;
   const members = () => state.ring.members.map(({ id }) => id);
-  const collection: Collection = new Collection({
+  const collection = new Collection({
     node,
     members,
     ...savedRounds(journal, state.ring),
     save: (said) => journal.setAll(roundFacts(state.ring.clusterId, said)),
-    onForgotten() {
-      env.log.error(OLDER_COPY, { announced: collection.announced });
-      // The journal saves this before the new round numbers. So after a crash the node has the doubts or notices again.
-      state.trust.save(NO_TRUST).catch(() => {});
-      system.ref<ReplicaStoreProtocol>("replica_store").tell("loseAll", {});
-    },
   });
   const budget = new Budget(env.clock);
   const tracer = new Tracer({ node: address, process: bootId, clock: env.clock });

@@ -45,8 +45,6 @@ export interface CollectionOptions {
   readonly trust: Trust;
   readonly members: () => readonly NodeId[];
   readonly save: (said: Said) => Promise<void>;
-  /** Called when this node has forgotten a round in which it took part: its directory is an older copy. */
-  readonly onForgotten?: () => void;
 }
 
 /** The progress of a cluster that has never collected a tombstone. */
@@ -115,18 +113,10 @@ export class Collection {
   /**
    * Catches up with the progress of tombstone collection that another member reports. Skipping steps is safe: a step
    * begins only after all members have finished the previous one. So if this node is behind, it joined later or has
-   * lost its state.
-   *
-   * If the node was sure of its numbers and is still behind, its disk is a snapshot from its last run. The other
-   * members cannot notice that, because the snapshot lacks no start. It may hold values whose tombstones are gone.
+   * lost its state. In both cases it holds no objects from before the reported round.
    */
   hear(from: NodeId, said: Said): void {
     if (this.#trust !== "sure") this.#learn(from, said);
-    else if (said.sealed > this.announced) {
-      // Keep the old stamp until the next report, so that the store can mark its copies first.
-      this.doubt();
-      return this.options.onForgotten?.();
-    }
     const { closed, sealed } = said;
     if (closed <= this.announced && sealed <= this.sealed) return;
     this.#adopt({ announced: Math.max(closed, sealed), closed: sealed, sealed });

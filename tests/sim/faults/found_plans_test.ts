@@ -96,6 +96,11 @@ for (const seed of [9403036, 9405137, 9406265]) {
   });
 }
 
+Deno.test("a joining node that has missed a round of collection keeps its vote (seed 9501037)", async () => {
+  const report = await simulate(planOf(9501037));
+  assertEquals(report.violations.length, 0, explainRun(report));
+});
+
 const LARGE = 100_000;
 const BUSY_MS = 300;
 
