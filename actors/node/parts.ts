@@ -25,8 +25,6 @@ import { Tracer } from "../runtime/tracing.ts";
 import { EngineError } from "../../storage/engine.ts";
 import { roundFacts, savedRounds } from "./trust.ts";
 
-const OLDER_COPY = "the directory is an older copy: this node fetches all data again, and no longer votes";
-
 /** The version of this release, as in deno.json. */
 export const VERSION = "0.1.0";
 
@@ -258,7 +256,10 @@ export async function onForgotten(
   // not doubt its data again: two owners that both doubt their copies merge them, and deleted values come back.
   if (!journal.hasOutlived(start.life)) {
     collection.doubt();
-    env.log.error(OLDER_COPY, { life: journal.life, known: start.life });
+    env.log.error("the directory is an older copy: this node fetches all data again, and no longer votes", {
+      life: journal.life,
+      known: start.life,
+    });
     system.ref<ReplicaStoreProtocol>("replica_store").tell("loseAll", {});
   }
   try {

@@ -8,6 +8,7 @@ import { machine, onStage, type Stage, statusOf } from "../stage.ts";
 import { isAtRest } from "../under_load.ts";
 import { WriteQuorum } from "../../../actors/coordinator/write_quorum.ts";
 import type { NodeCores } from "../../../net/node.ts";
+import { MOVER_CORE } from "../../../actors/repair/mover.ts";
 
 const KEYS = Array.from({ length: 100 }, (_, n) => `k${n}`);
 
@@ -208,4 +209,53 @@ Deno.test("planted bug is caught: a write counts the acknowledgement of a store 
     override forget(): void {}
   }
   assert(await missesAcknowledgedWrite({ writeQuorum: (options) => new Unforgetting(options) }));
+});
+
+/** Ends a move although an owner lacks data, so that only the refiller protects the writes. */
+const isSettled: typeof MOVER_CORE.isSettled = (ring, motion, reports) =>
+  MOVER_CORE.isSettled(
+    ring,
+    motion,
+    new Map([...reports].map(([id, one]) => [id, { ...one, incomplete: [] }])),
+  );
+
+/** Two owners lose their data one after the other while a new member copies from them. Returns the lost keys. */
+async function lostDuringJoin(core: Partial<typeof REFILLER_CORE>): Promise<string[]> {
+  let lost: string[] = [];
+  const { cores: slow, waiting, holdUp, goOn } = slowTransfers();
+  const cores = (index: number) => ({
+    ...slow(index),
+    mover: { isSettled },
+    refiller: { ...slow(index).refiller, ...core },
+  });
+  await onStage({ nodes: 3, machines: 4, node: { storage: { persist: false } }, cores }, async (stage) => {
+    const { cluster, sleep, until } = stage;
+    const isWhole = async (index: number) => (await statusOf(stage, index)).store.notWhole === 0;
+    const client = await cluster.connect({ to: [0] });
+    await writeWithoutThird(stage, client);
+    for (const index of [0, 1, 3]) holdUp(index);
+    cluster.node(0).crash("replica_store");
+    await until(() => waiting.has(0));
+    await joinFourth(stage);
+    await until(() => waiting.has(3));
+    // The new member has found nothing at node 0. Node 0 gets its data back, and only then node 1 loses its data.
+    goOn(0);
+    await until(() => isWhole(0));
+    cluster.node(1).crash("replica_store");
+    await sleep(500);
+    goOn(3);
+    await until(() => isAtRest(client, 4));
+    goOn(1);
+    await until(() => isWhole(1));
+    lost = await missingKeys(client, 3);
+  });
+  return lost;
+}
+
+Deno.test("no write is lost if two owners lose their data one after the other while a new member copies from them", async () => {
+  assertEquals(await lostDuringJoin({}), []);
+});
+
+Deno.test("planted bug is caught: a refill trusts an owner that has lost its data meanwhile", async () => {
+  assert((await lostDuringJoin({ hasKeptAll: () => true })).length > 0);
 });

@@ -7,7 +7,7 @@ import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testi
 import type { Client } from "../../../net/client/client.ts";
 import type { ClientErrorCode, DenamoError } from "../../../net/client/errors.ts";
 import type { NodeCores } from "../../../net/node.ts";
-import { failureOf, machine, onStage } from "../stage.ts";
+import { failureOf, machine, onStage, type Stage } from "../stage.ts";
 
 async function keysOf(client: Client, prefix = ""): Promise<string[]> {
   const keys = await Array.fromAsync(client.keys({ prefix }), decodeUtf8);
@@ -162,22 +162,27 @@ Deno.test("planted bug is caught: a listing trusts incomplete copies of a partit
   assert(Array.isArray(await listedAfterLoss({ keyLister: { isComplete: () => true } })));
 });
 
-/** Lists items while this node's store loses its data: after it has sent the keys, before it is asked for values. */
+/** Lists one item at node 0. `fault` happens after that node names the item, and before it sends the value. */
+async function listDuring({ cluster, world, sleep }: Stage, fault: () => void): Promise<string[]> {
+  const cart = (await cluster.connect({ to: [0] })).items("cart");
+  await cart.set("book", "1");
+  await sleep(1_000);
+  for (const index of [1, 2]) world.pauseNode(machine(index));
+  const listed = Array.fromAsync(cart.range(), ({ item }) => decodeUtf8(item));
+  await sleep(10);
+  fault();
+  await sleep(500);
+  for (const index of [1, 2]) world.resumeNode(machine(index));
+  return await listed;
+}
+
+/** Lists an item while the store of node 0 loses its data. */
 async function itemsDuringLoss(cores: NodeCores): Promise<string[]> {
   let items: string[] = [];
   const node = { storage: { engine: "memory" as const, persist: false } };
   const unrepaired = { antiEntropy: { partnersOf: () => [] }, refiller: { sourcesOf: () => [NOBODY] } };
-  await onStage({ nodes: 3, node, cores: { ...unrepaired, ...cores } }, async ({ cluster, world, sleep }) => {
-    const cart = (await cluster.connect({ to: [0] })).items("cart");
-    await cart.set("book", "1");
-    await sleep(1_000);
-    for (const index of [1, 2]) world.pauseNode(machine(index));
-    const listed = Array.fromAsync(cart.range(), ({ item }) => decodeUtf8(item));
-    await sleep(10);
-    cluster.node(0).crash("replica_store");
-    await sleep(500);
-    for (const index of [1, 2]) world.resumeNode(machine(index));
-    items = await listed;
+  await onStage({ nodes: 3, node, cores: { ...unrepaired, ...cores } }, async (stage) => {
+    items = await listDuring(stage, () => stage.cluster.node(0).crash("replica_store"));
   });
   return items;
 }
@@ -207,16 +212,8 @@ Deno.test("listing: no item is missing if a record is damaged after its owner ha
     return engine;
   };
   const cores = (index: number) => index === 0 ? { memory: { openEngine } } : {};
-  return onStage({ nodes: 3, cores }, async ({ cluster, world, sleep }) => {
-    const cart = (await cluster.connect({ to: [0] })).items("cart");
-    await cart.set("book", "1");
-    await sleep(1_000);
-    for (const index of [1, 2]) world.pauseNode(machine(index));
-    const listed = Array.fromAsync(cart.range(), ({ item }) => decodeUtf8(item));
-    await sleep(10);
-    isDamaged = true;
-    for (const index of [1, 2]) world.resumeNode(machine(index));
-    assertEquals(await listed, ["book"]);
+  return onStage({ nodes: 3, cores }, async (stage) => {
+    assertEquals(await listDuring(stage, () => isDamaged = true), ["book"]);
   });
 });
 
