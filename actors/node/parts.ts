@@ -23,13 +23,15 @@ import type { OperatorOptions } from "../operator/options.ts";
 import * as passwords from "../runtime/real/passwords.ts";
 import { Tracer } from "../runtime/tracing.ts";
 import { EngineError } from "../../storage/engine.ts";
-import { roundFacts, savedRounds } from "./trust.ts";
+import { NO_TRUST, roundFacts, savedRounds } from "./trust.ts";
 
 /** The version of this release, as in deno.json. */
 export const VERSION = "0.1.0";
 
 /** The name of the table of users in the journal. */
 const USERS = "users";
+
+const OLDER_COPY = "the directory is an older copy: this node fetches all data again, and no longer votes";
 
 /** The objects that the actors of a node share. */
 export interface Materials {
@@ -64,11 +66,18 @@ export function materialsOf(
   const { env, journal } = prepared;
   const { nodeId: node, bootId, address } = state.facts;
   const members = () => state.ring.members.map(({ id }) => id);
-  const collection = new Collection({
+  const collection: Collection = new Collection({
     node,
     members,
     ...savedRounds(journal, state.ring),
     save: (said) => journal.setAll(roundFacts(state.ring.clusterId, said)),
+    isJoining: () => state.ring.change?.joining === node,
+    onForgotten() {
+      env.log.error(OLDER_COPY, { announced: collection.announced });
+      // The journal saves this before the new round numbers. So after a crash the node has the doubts or notices again.
+      state.trust.save(NO_TRUST).catch(() => {});
+      system.ref<ReplicaStoreProtocol>("replica_store").tell("loseAll", {});
+    },
   });
   const budget = new Budget(env.clock);
   const tracer = new Tracer({ node: address, process: bootId, clock: env.clock });
@@ -256,10 +265,7 @@ export async function onForgotten(
   // not doubt its data again: two owners that both doubt their copies merge them, and deleted values come back.
   if (!journal.hasOutlived(start.life)) {
     collection.doubt();
-    env.log.error("the directory is an older copy: this node fetches all data again, and no longer votes", {
-      life: journal.life,
-      known: start.life,
-    });
+    env.log.error(OLDER_COPY, { life: journal.life, known: start.life });
     system.ref<ReplicaStoreProtocol>("replica_store").tell("loseAll", {});
   }
   try {

@@ -45,6 +45,9 @@ export interface CollectionOptions {
   readonly trust: Trust;
   readonly members: () => readonly NodeId[];
   readonly save: (said: Said) => Promise<void>;
+  readonly isJoining?: () => boolean;
+  /** Called when this node has forgotten a round in which it took part: its directory is an older copy. */
+  readonly onForgotten?: () => void;
 }
 
 /** The progress of a cluster that has never collected a tombstone. */
@@ -113,10 +116,21 @@ export class Collection {
   /**
    * Catches up with the progress of tombstone collection that another member reports. Skipping steps is safe: a step
    * begins only after all members have finished the previous one. So if this node is behind, it joined later or has
-   * lost its state. In both cases it holds no objects from before the reported round.
+   * lost its state.
+   *
+   * If the node was sure of its numbers and is still behind, its disk is a snapshot from its last run. The other
+   * members cannot notice that, because the snapshot lacks no start. It may hold values whose tombstones are gone.
+   *
+   * A joining node is an exception. A member may crash after it has admitted the node, and before it has saved the new
+   * ring. Until the members learn of the new ring, they finish rounds without the joining node (seed 9501037).
    */
   hear(from: NodeId, said: Said): void {
     if (this.#trust !== "sure") this.#learn(from, said);
+    else if (said.sealed > this.announced && !this.options.isJoining?.()) {
+      // Keep the old stamp until the next report, so that the store can mark its copies first.
+      this.doubt();
+      return this.options.onForgotten?.();
+    }
     const { closed, sealed } = said;
     if (closed <= this.announced && sealed <= this.sealed) return;
     this.#adopt({ announced: Math.max(closed, sealed), closed: sealed, sealed });

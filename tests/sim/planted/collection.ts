@@ -25,6 +25,8 @@ const WITHOUT_ALL: NodeCores = {
     waitedFor: () => [],
     agreed: (keys, owners) => COLLECTOR_CORE.agreed(keys, owners.filter(({ ok }) => ok)),
   },
+  // The owner that was away notices that it has missed a round. It would drop its copy, and so hide the bug.
+  refiller: { fateOf: () => "merge" },
 };
 
 /** The default quorum. Calls of the timetables may ask for more replicas. */

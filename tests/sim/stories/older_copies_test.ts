@@ -44,3 +44,13 @@ Deno.test("deleted values stay deleted if two nodes start from older copies, one
     for (const restore of restores.slice(0, 2)) await restore();
     await assertDeleted(client);
   }));
+
+Deno.test("deleted values stay deleted if a node starts from a snapshot that was made during its last run", () =>
+  onStage({ nodes: 3, cores }, async (stage) => {
+    const client = await stage.cluster.connect({ to: [0] });
+    for (const key of KEYS) await client.put(key, "old", { w: 3 });
+    const restore = copyDisk(stage, 1);
+    await deleteAndCollect(stage, client);
+    await restore();
+    await assertDeleted(client);
+  }));
