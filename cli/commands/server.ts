@@ -45,17 +45,20 @@ export const server = command({
     if (problem !== null) throw new CommandError(problem, EXIT.usage);
     const others = otherAuthorities(terminal.variables());
     if (others !== null && hasSecret) say(others);
-    if (config.seeds.length === 0 && await isNew(config, context)) say(FOUNDS);
+    const founds = config.seeds.length === 0 && await isNew(config, context);
 
     const input = flags["stop-with-input"] === true ? [terminal.readInput()] : [];
     const stopped = Promise.race([signalled, ...input]).then(() => {});
     const started = context.startNode({ ...nodeOptions(config), ...keys }).catch(async (error) => {
+      // A start that fails late has founded the cluster already. Warn now, because the next start finds data.
+      if (founds && !await isNew(config, context)) say(FOUNDS);
       const { asRefusal } = await import("../../actors/node/offline/directory.ts");
       throw new CommandError(asRefusal(settings.dataDirectory(config), error));
     });
     const node = await Promise.race([started, signalled]);
     // A stop signal arrived during startup. Exit at once; this is safe, because the next start runs crash recovery.
     if (!node) return;
+    if (founds) say(FOUNDS);
     terminal.out(`denamo: serving on ${formatAddress(node.endpoint)}\n`);
     const unfollow = followKeys(node, keys, readKeys, (await context.environment()).log);
     const end = await Promise.race([stopped, node.terminated]);

@@ -140,12 +140,22 @@ Deno.test("if the port is in use, the start fails with an error that names the p
   using taken = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   const { port } = taken.addr;
   const flags = ["--port", String(port), "--storage-path", `${scratch.path}/data`];
+  const ended = await denamo(["server", ...flags]);
   refused(
-    await denamo(["server", ...flags]),
+    ended,
     new RegExp(
       `^denamo server: cannot listen on .*:${port}: the port is in use, perhaps by a node that already runs`,
     ),
   );
+  assert(!ended.err.includes("founds a new cluster"), ended.err);
+});
+
+Deno.test("if a start fails after it has founded a cluster, it still warns of the new cluster", async () => {
+  using scratch = new Scratch();
+  using taken = Deno.listen({ hostname: "127.0.0.1", port: 0 });
+  const ended = await server(`${scratch.path}/data`, "--http-port", String(taken.addr.port));
+  refused(ended, /http: cannot listen/);
+  assertMatch(ended.err, /founds a new cluster/);
 });
 
 Deno.test("FAULTS 52: if a running node's data directory is copied and started, only one node survives", async () => {
