@@ -1,6 +1,7 @@
 import type { GetSuccess, PutSuccess } from "../../actors/coordinator/protocol.ts";
 import type { Listed, ListedKey, Place } from "../../actors/listing/protocol.ts";
 import type { OperatorProtocol } from "../../actors/operator/protocol.ts";
+import { decodeUtf8 } from "../../actors/runtime/bytes.ts";
 import type { AskKind, Body, Reply } from "../../actors/runtime/messages.ts";
 import { RealClock } from "../../actors/runtime/real/clock.ts";
 import { RealNetwork } from "../../actors/runtime/real/network.ts";
@@ -142,6 +143,13 @@ export class Client implements AsyncDisposable {
   async increment(key: Bytes, amount = 1, options: CallOptions = {}): Promise<number> {
     checkOptions("increment", options);
     const outcome = await this.#verbs.increment(keyOf(key), toBytes(`${amount}`), options);
+    if (!outcome.ok && outcome.code === "not-a-number") {
+      const name = JSON.stringify(decodeUtf8(toBytes(key)));
+      throw new DenamoError({
+        ...outcome,
+        message: `cannot add ${amount} to the key ${name}: ${outcome.message}`,
+      });
+    }
     return Number(new GetResult(resultOf(outcome)).text());
   }
 

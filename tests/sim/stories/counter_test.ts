@@ -20,7 +20,9 @@ Deno.test("60 concurrent increments by three clients all count, and each returns
     await clients[1]!.delete("visits");
     assertEquals(await clients[2]!.increment("visits"), 1);
     await clients[0]!.set("name", "ann");
-    assertEquals((await failureOf(clients[0]!.increment("name"))).code, "not-a-number");
+    const { code, message } = await failureOf(clients[0]!.increment("name"));
+    assertEquals(code, "not-a-number");
+    assertEquals(message, 'not-a-number: cannot add 1 to the key "name": value is not a valid float');
   }));
 
 Deno.test("a key can have many named items, and a listing returns each of them once, in order", () =>
