@@ -5,19 +5,28 @@ import * as kind from "../kinds.ts";
 import { freePorts, invocation, type LocalNode, settled, startNumbered } from "../local_node.ts";
 import { type Paint, paint } from "../paint.ts";
 
+const NODE_PORT = 3001;
 /** The first port for Redis clients. Redis itself uses 6379. */
 const REDIS_PORT = 6380;
 const HTTP_PORT = 8080;
+/** The highest value of `--port`. It leaves room for the Redis and HTTP ports, which move with it. */
+const HIGHEST_PORT = 60_000;
 
 export const cluster = command({
   name: "cluster",
   summary: "Start a cluster on this machine to try things on; Ctrl-C stops it",
-  details: "Each node is a process of its own. Without --data their data is removed when they stop. " +
-    `The nodes also take the first free ports from ${REDIS_PORT} for Redis clients, and from ${HTTP_PORT} for HTTP.`,
+  details: "Each node is a process of its own. Without --data Ctrl-C removes their data.\n" +
+    `The nodes also take the first free ports from ${REDIS_PORT} for Redis clients, and from ${HTTP_PORT} for HTTP.\n` +
+    "--port moves these ports too: with -p 4001 they begin at 7380 and 9080.",
   examples: ["cluster", "cluster --nodes 5 --data ./denamo-data"],
   flags: {
     nodes: defaulted(kind.integer(1, 20), 3, "How many nodes", "n"),
-    port: defaulted(kind.port, 3001, "First port; ports that are in use are skipped", "p"),
+    port: defaulted(
+      kind.integer(1, HIGHEST_PORT, "PORT"),
+      NODE_PORT,
+      "First port; ports that are in use are skipped",
+      "p",
+    ),
     data: optional(kind.directory, "Keep data here, one directory per node"),
     "log-level": defaulted(FIELDS["log.level"].kind, "info", "How much is logged"),
   },
@@ -25,16 +34,17 @@ export const cluster = command({
     const { terminal } = context;
     terminal.neverWait();
     const directory = flags.data ?? Deno.makeTempDirSync({ prefix: "denamo-" });
+    let isTemporary = flags.data === undefined;
     const colours = paint(terminal.coloured);
-    const stopped = new Promise<string>((resolve) => terminal.onStop(() => resolve("stopped")));
+    const stopped = new Promise<"stopped">((resolve) => terminal.onStop(() => resolve("stopped")));
     const print = (line: string) => terminal.out(line);
     const level = ["--log-level", flags["log-level"]];
     const inUse: number[] = [];
     const free = (first: number, taken: readonly number[] = []) =>
       freePorts(flags.nodes, first, taken, (port) => inUse.push(port));
     const ports = free(flags.port);
-    const redisPorts = free(REDIS_PORT, ports);
-    const httpPorts = free(HTTP_PORT, [...ports, ...redisPorts]);
+    const redisPorts = free(REDIS_PORT + flags.port - NODE_PORT, ports);
+    const httpPorts = free(HTTP_PORT + flags.port - NODE_PORT, [...ports, ...redisPorts]);
     const nodes = ports.map((_, index) => {
       const others = ["--resp-port", String(redisPorts[index]), "--http-port", String(httpPorts[index])];
       return startNumbered(index, ports, directory, colours, print, [...others, ...level]);
@@ -45,29 +55,31 @@ export const cluster = command({
     };
     try {
       if (await Promise.race([stopped, bringUp()]) === "stopped") return EXIT.done;
-      terminal.out(welcome(nodes, redisPorts, httpPorts, directory, flags.data === undefined, colours));
+      terminal.out(welcome(nodes, redisPorts, httpPorts, directory, isTemporary, colours));
       if (inUse.length > 0) {
         const others = `Others are in use, perhaps by another cluster: ${inUse.join(", ")}`;
         terminal.out(colours.yellow(`Use the ports above. ${others}`) + "\n\n");
       }
       // If a node ends, keep the other nodes running: the user may want to see how they react.
       let exitCode: number = EXIT.done;
-      let isStopping = false;
-      for (const node of nodes) {
-        void node.ended.then((code) => {
-          if (isStopping) return;
-          if (code !== EXIT.done) exitCode = EXIT.failed;
-          terminal.err(`denamo cluster: ${node.name} ended with code ${code}\n`);
-        });
-      }
-      await stopped;
-      isStopping = true;
+      await Promise.all(nodes.map(async (node) => {
+        const code = await Promise.race([stopped, node.ended]);
+        if (code === "stopped") return;
+        if (code !== EXIT.done) exitCode = EXIT.failed;
+        terminal.err(`denamo cluster: ${node.name} ended with code ${code}\n`);
+      }));
+      if (await Promise.race([stopped, "ended"]) === "stopped") return exitCode;
+      isTemporary = false; // the user may have killed all nodes to see that their data survives
+      const again = `${invocation()} cluster -n ${flags.nodes} -p ${ports[0]} --data ${directory}`;
+      terminal.err(
+        `denamo cluster: all its nodes have ended; their data is kept. To start them again: ${again}\n`,
+      );
       return exitCode;
     } catch (error) {
       throw new CommandError(error);
     } finally {
       await Promise.all(nodes.map((node) => node.stop()));
-      if (flags.data === undefined) await remove(directory, context);
+      if (isTemporary) await remove(directory, context);
     }
   },
 });

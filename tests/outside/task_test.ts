@@ -25,8 +25,8 @@ async function denoDir(): Promise<string> {
   return (JSON.parse(new TextDecoder().decode(info.stdout)) as { denoDir: string }).denoDir;
 }
 
-/** The number of processes whose command line contains the directory. */
-async function processesOf(directory: string): Promise<number> {
+/** The ids of the processes whose command line contains the directory. */
+async function processesOf(directory: string): Promise<number[]> {
   // Deno reads /proc only if it has all permissions, so a shell does it. The directory is passed as input. As an
   // argument it would be in the command line of the search, which would then find itself.
   const search = new Deno.Command("sh", {
@@ -38,7 +38,7 @@ async function processesOf(directory: string): Promise<number> {
   await input.write(new TextEncoder().encode(`${directory}/\n`));
   await input.close();
   const { stdout } = await search.output();
-  return new TextDecoder().decode(stdout).split("\n").length - 1;
+  return new TextDecoder().decode(stdout).match(/\d+/g)?.map(Number) ?? [];
 }
 
 Deno.test("deno task cluster: if a node's port is taken by another node, waiting for the new node fails with an error", async () => {
@@ -69,11 +69,11 @@ Deno.test("deno task cluster: it starts three nodes that serve; Ctrl-C ends them
     new RegExp(` server -p ${ports[2]} --seeds 127.0.0.1:${ports[0]},127.0.0.1:${ports[1]} `),
   );
   await cluster.said(/^n2 │ /); // log lines begin with the name of the node
-  assertEquals(await processesOf(directory!), 3);
+  assertEquals((await processesOf(directory!)).length, 3);
 
   cluster.signal("SIGINT");
   assertEquals(await cluster.ended, 0, cluster.err.join("\n"));
-  assertEquals(await processesOf(directory!), 0);
+  assertEquals(await processesOf(directory!), []);
   await until("the data to be gone", () => {
     try {
       Deno.statSync(directory!);
@@ -99,6 +99,44 @@ Deno.test("deno task cluster: its temporary directory is not deleted while anoth
   assert(Deno.statSync(`${directory}/own`).isDirectory);
   own.signal("SIGTERM");
   await own.ended;
+  Deno.removeSync(directory!, { recursive: true });
+});
+
+Deno.test("deno task cluster: --port moves the Redis and HTTP ports by the same distance", async () => {
+  await using cluster = new Running({ args: ["task", "cluster", "-n", "1", "-p", "21001"], cwd: ROOT });
+  // The launcher skips ports that are in use, so the last digit may differ.
+  const [, redis] = await cluster.said(/ports for Redis clients: (\d+)/);
+  const [, dashboard] = await cluster.said(/dashboard at (\S+)/);
+  const health = await fetch(`${dashboard}/healthz`);
+  await health.body?.cancel();
+  cluster.signal("SIGINT");
+  assertEquals([await cluster.ended, health.status], [0, 200]);
+  assertMatch(`${redis} ${dashboard}`, /^2438\d http:.*:2608\d$/);
+});
+
+Deno.test("deno task cluster: it ends with its last node, and prints a command that brings the data back", async () => {
+  await using cluster = new Running({ args: ["task", "cluster", "-n", "2", "-p", "21101"], cwd: ROOT });
+  const [, directory] = await cluster.said(/data in (\S+), removed/);
+  const [, port] = await cluster.said(/ put -p (\d+)/);
+  assertEquals((await denamo(["put", "-p", port!, "-k", "foo", "-v", "bar"])).code, 0);
+  const [first, second] = await processesOf(directory!);
+  Deno.kill(first!, "SIGKILL");
+  await until("the end of one node", () => /n\d ended with code 137/.test(cluster.err.join()));
+  assertEquals([cluster.alive, await processesOf(directory!)], [true, [second]]);
+  Deno.kill(second!, "SIGKILL");
+  await until("the end of the launcher", () => !cluster.alive);
+  assertEquals(await cluster.ended, 1);
+
+  const [, flags] = /all its nodes have ended; .* cluster (.*)/.exec(cluster.err.join("\n"))!;
+  await using again = new Running({ args: ["task", "cluster", ...flags!.split(" ")], cwd: ROOT });
+  const [, newPort] = await again.said(/ get -p (\d+)/);
+  await until(
+    "the value",
+    async () => (await denamo(["get", "-p", newPort!, "-k", "foo", "--raw"])).out === "bar",
+  );
+  again.signal("SIGINT");
+  assertEquals(await again.ended, 0);
+  assert(!again.err.join().includes("have ended"));
   Deno.removeSync(directory!, { recursive: true });
 });
 
