@@ -11,10 +11,20 @@ import { withCallOptions } from "./call_options.ts";
 import { withOperators } from "./operators.ts";
 import type { Plan } from "./plan.ts";
 import { withBursts, withLargeValues, withManyPages } from "./storage_kinds.ts";
+import { withTwoLosers } from "./two_losers.ts";
 import { withTypes } from "./typed_calls.ts";
 
 /** The names of all kinds. */
-export const KIND_NAMES = ["mixed", "large", "bursts", "pages", "options", "operators", "types"] as const;
+export const KIND_NAMES = [
+  "mixed",
+  "large",
+  "bursts",
+  "pages",
+  "options",
+  "operators",
+  "types",
+  "losers",
+] as const;
 
 /** One of {@link KIND_NAMES}. */
 export type KindName = (typeof KIND_NAMES)[number];
@@ -52,15 +62,19 @@ export const KINDS: Readonly<Record<KindName, HistoryKind>> = {
     adjust: withOperators,
   },
   types: { what: "counters, items under a key, and strings that expire", adjust: withTypes },
+  losers: { what: "two members lose their stores while others join and leave", adjust: withTwoLosers },
 };
 
 /** If no kind is asked for, one of this many histories has values that merge themselves. */
 const TYPES_EVERY = 6;
+/** One of this many of the others has two members that lose their stores. */
+const LOSERS_EVERY = 20;
 /** Half of the others are of these kinds. */
 const USUAL: readonly KindName[] = ["options", "pages", "bursts", "large", "operators"];
 
 /** Draw the kind of a history for which none was asked. */
 export function drawKind(random: SimulatedRandom): KindName {
   if (random.fork("types").integer(TYPES_EVERY) === 0) return "types";
+  if (random.fork("losers").integer(LOSERS_EVERY) === 0) return "losers";
   return random.chance(0.5) ? "mixed" : random.pick(USUAL);
 }

@@ -5,7 +5,7 @@ import { KIND_NAMES } from "./kinds.ts";
 import { isFair, planOf } from "./plan.ts";
 import { readPlan, writePlan } from "./plan_file.ts";
 
-Deno.test("every kind of random fault plan can be saved and loaded, and destroys the data of at most one node", () => {
+Deno.test("every kind of random fault plan can be saved and loaded, and destroys no more data than a cluster must survive", () => {
   for (const kind of KIND_NAMES) {
     for (let seed = 0; seed < 100; seed++) {
       const plan = planOf(seed, { kind });

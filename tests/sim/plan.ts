@@ -160,12 +160,13 @@ function drawPlan(seed: number, options: PlanOptions): Plan {
 }
 
 /**
- * Whether a plan expects no more than denamo promises. This is so for every plan that is drawn. At most one node
- * may lose data, and only if there are at least {@link FEWEST_TO_LOSE} members.
+ * Whether a plan expects no more than denamo promises. This is so for every plan that is drawn. Nodes may lose data
+ * only if there are at least {@link FEWEST_TO_LOSE} members: one node, or fewer than W in the kind `losers`.
  */
-export function isFair({ members, faults }: Plan): boolean {
+export function isFair({ kind, quorum, members, faults }: Plan): boolean {
   const losers = new Set(faults.filter(({ kind }) => FAULTS[kind].loses).flatMap(losersOf));
-  return losers.size === 0 || (losers.size === 1 && members >= FEWEST_TO_LOSE);
+  const most = kind === "losers" ? quorum.w - 1 : 1;
+  return losers.size === 0 || (losers.size <= most && members >= FEWEST_TO_LOSE);
 }
 
 /** The number of calls in a plan. */

@@ -11,6 +11,7 @@ import {
   onAccept,
   onPrepare,
 } from "../../../actors/ring_manager/commit.ts";
+import { sourcesOf } from "../../../actors/ring_manager/moves.ts";
 import { Membership } from "../../../actors/gossiper/membership.ts";
 import type { Gossip } from "../../../actors/gossiper/rumour.ts";
 import type { NodeId } from "../../../actors/objects/ids.ts";
@@ -69,6 +70,13 @@ export const RING_BUGS: readonly Bug[] = [
     breaks: "the new owners lack acknowledged writes (Riak, when nodes join and leave under load)",
     plan: CHANGING,
     plant: () => ({ cores: { refiller: { sourcesOf: () => [] } } }),
+  },
+  {
+    name: "a refill copies from only one of the other owners",
+    breaks: "if that owner has lost its data too, both count as complete and reads miss acknowledged writes",
+    plan: { kind: "losers" },
+    isUnmended: true,
+    plant: () => ({ cores: { refiller: { sourcesOf: (...of) => sourcesOf(...of).slice(0, 1) } } }),
   },
   {
     name: "a put asks only the old owners of a partition that moves",

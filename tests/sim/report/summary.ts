@@ -130,7 +130,9 @@ function enoughSaid(totals: Totals, options: PlanOptions): string {
     }`;
   }
   const { kind = "mixed" } = options;
-  if (kind !== "mixed") return `only ${kind} histories: of faults nothing is asked`;
+  if (kind !== "mixed") {
+    return `(only ${kind} histories were played, so not every kind of fault had to happen)`;
+  }
   if (kindsOf(options).length === 0) return "no faults are played: no kind of them is left to play";
   const all = options.faults ? "every kind of fault that was asked for" : "everything";
   return totals.histories < ENOUGH
