@@ -631,6 +631,16 @@ Deno.test("put: if a replica could still complete the quorum, the write waits 25
   assertEquals(world.outcome?.ok, true);
 });
 
+Deno.test("put: after a pause of this node, the first acknowledgement does not make the write fail", () => {
+  const { put, world } = begin(ALL, { w: 2 });
+  made(put);
+  world.now = LOST_MS + 1; // no sweep has run, and the answers of the other replicas are not read yet
+  put.onReplicaWrote(SELF, KEPT);
+  assertEquals(world.outcome, null);
+  put.onReplicaWrote(OTHERS[0]!, KEPT);
+  assertEquals(world.outcome?.ok, true);
+});
+
 Deno.test("put: a replica that is busy or refuses the partition gets no stand-in", () => {
   const known = { standIns: [NEW] };
   const { put, said, world } = begin(ALL, { w: 3 }, [], known);

@@ -1,5 +1,5 @@
 import { assertEquals } from "../runtime/testing/assert.ts";
-import { replacedBy, shownValues, unseen } from "./conflicts.ts";
+import { replacedBy, shownValues, unseen, youngest } from "./conflicts.ts";
 import { NONE } from "./replaced.ts";
 
 /** A sibling that this actor wrote at this time. Its value is the actor's name. */
@@ -51,4 +51,22 @@ Deno.test("conflicts: with last-write-wins, a write replaces all siblings; those
   ]] as const;
   assertEquals(cases.map(([policy, held]) => replacedBy(policy, seen, held)), [seen, seen, seen, clock]);
   assertEquals(cases.map(([policy, held]) => unseen(policy, { clock: seen }, held)), [0, 0, 0, 1]);
+});
+
+/** The value that a reader gets if it expects only one. */
+function single(...siblings: ReturnType<typeof sibling>[]) {
+  const found = youngest(shownValues("siblings", { clock: [], siblings, replaced: NONE }, () => 0));
+  return new TextDecoder().decode(found?.value);
+}
+
+Deno.test("conflicts: a reader that expects one value gets the newest, even if an older value expires later", () => {
+  const [older, newer] = [sibling("a", 1), sibling("b", 2, 50)];
+  assertEquals([single(older, newer), single(newer, older)], ["b", "b"]);
+});
+
+Deno.test("conflicts: among equally new values, a reader gets the value that expires last, or else the first", () => {
+  for (const later of [sibling("b", 1, 60), sibling("b", 1)]) {
+    assertEquals([single(sibling("a", 1, 50), later), single(later, sibling("c", 1, 50))], ["b", "b"]);
+  }
+  assertEquals(single(sibling("a", 1, 50), sibling("b", 1, 50)), "a");
 });

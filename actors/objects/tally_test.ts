@@ -510,3 +510,46 @@ Deno.test("counter: an increment expires with its value, even if the node that m
   assert(added.ok);
   assertEquals(shownValues("siblings", added.object, () => 2_000).values, []);
 });
+
+/** The object of a replica that has got only these writes. Each write replaces the one before it. */
+function replicaWith(letter: string, ...writes: (Partial<Write> & { text: string | null })[]): StoredObject {
+  let object: StoredObject | null = null;
+  for (const [n, { text, ...more }] of writes.entries()) {
+    const value = text === null ? null : encodeUtf8(text);
+    const ids = { requestId: `${n}`.padStart(32, letter), dot: { actor: letter.repeat(32), counter: n + 1 } };
+    const write = { ...ids, value, crc32c: value === null ? 0 : crc32c(value), wallMs: 0, ...more };
+    const created = createVersion(object, { ...write, context: object?.clock ?? EMPTY_CLOCK });
+    assert(created.ok);
+    object = created.object;
+  }
+  return object!;
+}
+
+/** The values that a reader gets at 9 s from these replicas, and from another whose newer value expired at 2 s. */
+function shownAfterExpiry(...replicas: StoredObject[]): string[] {
+  const expired = replicaWith("a", { text: "100", wallMs: 1_000, expiresMs: 2_000 });
+  const merged = replicas.reduce((a, b) => merge(a, b), expired);
+  return shownValues("siblings", merged, () => 9_000).values.map(({ value }) => decodeUtf8(value));
+}
+
+const addedAt = (wallMs: number) => replicaWith("b", { text: "5", adds: true, wallMs });
+
+Deno.test("counter: an increment on a replica that lacks the value counts only if made after the expiry", () => {
+  assertEquals([shownAfterExpiry(addedAt(2_000)), shownAfterExpiry(addedAt(2_001))], [[], ["5"]]);
+});
+
+Deno.test("counter: an increment at the expiry time of its own value does not make later increments expire", () => {
+  const set = { text: "20", wallMs: 500, expiresMs: 3_000 };
+  const older = replicaWith("c", set, { text: "1", adds: true, wallMs: 3_000, nowMs: 2_999 });
+  assertEquals(shownAfterExpiry(older, addedAt(7_000)), ["5"]);
+});
+
+Deno.test("counter: if a node with a slow clock removes an expired counter, later increments still count", () => {
+  const removed = replicaWith(
+    "c",
+    { text: "20", wallMs: 500, expiresMs: 6_000 },
+    { text: "1", adds: true, wallMs: 600 },
+    { text: null, ageMs: 500, wallMs: 5_000, expiresMs: 6_000 },
+  );
+  assertEquals(shownAfterExpiry(removed, addedAt(7_000)), ["5"]);
+});

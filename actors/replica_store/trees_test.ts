@@ -7,6 +7,7 @@ import { isCut } from "../repair/hash_tree.ts";
 import { objectOf, TestSide } from "../repair/testing/side.ts";
 import { verifyValues } from "../objects/object.ts";
 import { encodeHash, objectHash } from "../objects/hash.ts";
+import { PAGE_ENTRIES } from "./protocol.ts";
 import { Records } from "./records.ts";
 import { REPLICA_STORE_CORE } from "./options.ts";
 import { Trees } from "./trees.ts";
@@ -189,6 +190,17 @@ Deno.test("trees: the keys of a range are listed page by page, exactly up to its
   const short = await trees.keys({ ...ALL, after: keys[4]!, most: 2 });
   assertEquals([short.keys.map(({ key }) => key), short.next], [keys.slice(5, 7), keys[6]]);
   assertEquals(trees.describe().wrong, 0);
+});
+
+Deno.test("trees: a full page of keys ends at a leaf boundary; a smaller page has the requested size", async () => {
+  const keys = keysOf(PAGE_ENTRIES + 100);
+  const { trees } = treesOver(await engineOf({ [LEFT]: keys }));
+  await settle(trees);
+  const full = await trees.keys(ALL);
+  assertEquals(full.next, keys.slice(0, PAGE_ENTRIES).findLast((key) => isCut(key)));
+  const most = full.keys.length + 1;
+  assert(most < PAGE_ENTRIES);
+  assertEquals((await trees.keys({ ...ALL, most })).keys.length, most);
 });
 
 Deno.test("trees: objects are sent in pages of 512 KiB, and missing or damaged ones are left out", async () => {

@@ -411,6 +411,17 @@ Deno.test("FAULTS 40: a segment in which a read found damage gets no hint file, 
   assertEquals(names(world).filter((name) => name.includes(".hint")), []);
 });
 
+Deno.test("bitcask: verify writes no hint file for the newest segment, which may not be durable yet", async () => {
+  const world = await smallStore();
+  const engine = await open(world, { sync: "never", segmentBytes: 1 << 20 });
+  const before = fileOf(world, path(5, ".hint"));
+  await world.settle(put(engine, 3, 9));
+  assertEquals(await world.settle(engine.verify()), []);
+  await world.runFor(1_000);
+  assertEquals(fileOf(world, path(5, ".hint")), before);
+  await world.settle(engine.close());
+});
+
 Deno.test("bitcask: other work runs while a large segment is verified, and while its hint file is written", async () => {
   const world = simulatedWorld(1);
   const engine = await open(world, { segmentBytes: 1 << 24 });

@@ -113,6 +113,24 @@ Deno.test("journal: append() fails with `closed` as soon as close() was called",
   assertEquals((await reopened(world)).payloads, [payloadOf(1)]);
 });
 
+Deno.test("journal: sync() fails with `closed` after the journal was closed", async () => {
+  const world = simulatedWorld(1);
+  const { journal } = await open(world);
+  await world.settle(journal.close());
+  assertEquals((await assertRejects(() => journal.sync(), EngineError)).code, "closed");
+});
+
+Deno.test("journal: after close(), a zeroed record counts as corrupt, even with the policy `never`", async () => {
+  const world = simulatedWorld(1);
+  const { journal } = await open(world, "never");
+  await world.settle(journal.append(1, [payloadOf(1)]));
+  await world.settle(journal.close());
+  world.kill();
+  const { offset, end } = offsets(world).at(-1)!;
+  replaceFile(world, FIRST, fileOf(world).slice().fill(0, offset, end));
+  assertEquals((await reopened(world)).damage.map(({ kind }) => kind), ["corrupt"]);
+});
+
 Deno.test("journal: close() does not close the file during a sync, even if the removal of segments fails meanwhile", async () => {
   const world = simulatedWorld(1);
   const place = world.place();

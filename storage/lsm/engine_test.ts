@@ -64,6 +64,21 @@ Deno.test("lsm: opening does not replay flushed records, and reads almost nothin
   await world.settle(again.close());
 });
 
+Deno.test("lsm: close() flushes the memtable only if the log has reached the size of a full memtable", async () => {
+  const sizesAtClose = async (memtableBytes: number) => {
+    const world = simulatedWorld(1);
+    const engine = await open(world, { memtableBytes });
+    await put(world, engine, 0, 1);
+    assertEquals(await files(world), []);
+    const logBytes = world.disk.snapshot().get(segmentPath(`${DIRECTORY}/wal`, 1))!.length;
+    await world.settle(engine.close());
+    return { logBytes, tables: names(world, ".sst").length };
+  };
+  const { logBytes } = await sizesAtClose(1 << 20);
+  assertEquals(await sizesAtClose(logBytes + 1), { logBytes, tables: 0 });
+  assertEquals(await sizesAtClose(logBytes), { logBytes, tables: 1 });
+});
+
 Deno.test("lsm: partitions() finds the partitions that have keys without reading large values", async () => {
   const world = simulatedWorld(1);
   const options = { memtableBytes: 1 << 17, tableBytes: 1 << 17, levelBytes: 1 << 22, level0Tables: 100 };
@@ -321,6 +336,21 @@ Deno.test("FAULTS 36: if the disk fills up during flushes and compactions, nothi
     assertEquals(await world.settle(engine.verify()), []);
     await world.settle(engine.close());
   }
+});
+
+Deno.test("lsm: a flush that finds the disk full removes its unfinished table", async () => {
+  const world = simulatedWorld(1);
+  const engine = await open(world);
+  await put(world, engine, 0, 3);
+  world.disk.beforeEach = (operation, path) => {
+    if (operation === "write" && path.endsWith(".sst")) {
+      throw new DiskError("no-space", path, "no space left");
+    }
+  };
+  assertEquals((await assertRejects(() => world.settle(engine.compact()), EngineError)).code, "full");
+  assertEquals(names(world, ".sst"), []);
+  world.disk.beforeEach = null;
+  await world.settle(engine.close());
 });
 
 Deno.test("FAULTS 36: an engine on a full disk can be closed, and loses no acknowledged record", async () => {
