@@ -1,7 +1,4 @@
-/**
- * Finds the tests that are named after faults. `deno task faults` lists them, and `deno task faults --write` writes
- * them to `FAULTS.md`.
- */
+/** `deno task faults` prints each fault of `FAULTS.md` with the tests that are named after it. */
 
 /** A fault, and a test that is named after it. */
 export interface FaultRow {
@@ -13,11 +10,10 @@ export interface FaultRow {
   readonly path: string;
 }
 
-/** The number of the last fault in the project's list. */
+/** The number of the last fault in `FAULTS.md`. */
 export const LAST = 75;
 
 const TOP = new URL("../", import.meta.url);
-const TABLE = new URL("tests/FAULTS.md", TOP);
 const NUMBERS = String.raw`(?:FAULTS )?\d{1,2}(?:, \d{1,2})*: `;
 /** Finds tests: calls whose first argument is a title with fault numbers. */
 const TEST = new RegExp(`\\(\\s*(["\`])(${NUMBERS}.*?)\\1`, "g");
@@ -78,24 +74,6 @@ export const ANCESTORS: readonly (readonly [bug: string, test: string, path: str
   ],
 ];
 
-const HEAD = `# What denamo must survive, and the tests that say so
-
-Each number is a line of the project's list of faults. A test's name begins with it.
-\`deno task faults --write\` finds the tests and writes the table; \`tests/faults_table_test.ts\` sees that it names
-every one of them, and nothing else.
-
-| fault | test | in |
-| ----: | ---- | -- |
-`;
-const ANCESTORS_HEAD = `
-## Bugs of systems like this one
-
-Each is put in on purpose, and caught. \`tests/sim/planted/\` has the others that are.
-
-| bug | caught by | in |
-| --- | --------- | -- |
-`;
-
 /** The rows for the tests in a file. */
 export function rowsOf(path: string, source: string): FaultRow[] {
   const pattern = path.startsWith(CHECKS) ? CHECK : TEST;
@@ -111,15 +89,6 @@ export function rowsOf(path: string, source: string): FaultRow[] {
 export function allRows(): FaultRow[] {
   const rows = sources().flatMap((path) => rowsOf(path, Deno.readTextFileSync(new URL(path, TOP))));
   return rows.sort((a, b) => a.fault - b.fault || compare(a.path, b.path));
-}
-
-/** Read the rows of a written table. */
-export function readTable(text: string): FaultRow[] {
-  return [...text.matchAll(/^\| *(\d+) *\| (.*?) *\| `(.*?)` *\|$/gm)].map(([, fault, name, path]) => ({
-    fault: Number(fault),
-    name: name!.replaceAll(/\\([\\_*`|<>])/g, "$1"),
-    path: path!,
-  }));
 }
 
 function* walk(folder: string): Generator<string> {
@@ -140,35 +109,25 @@ function compare(a: string, b: string): number {
   return a < b ? -1 : a > b ? 1 : 0;
 }
 
-function writeTable(rows: readonly FaultRow[]): void {
-  const escaped = (name: string) => name.replaceAll(/[\\_*`|<>]/g, "\\$&");
-  const lines = rows.map(({ fault, name, path }) => `| ${fault} | ${escaped(name)} | \`${path}\` |\n`);
-  const planted = ANCESTORS.map(([bug, test, path]) => `| ${bug} | ${test} | \`${path}\` |\n`);
-  Deno.writeTextFileSync(TABLE, [HEAD, ...lines, ANCESTORS_HEAD, ...planted].join(""));
-  const { success } = new Deno.Command(Deno.execPath(), { args: ["fmt", "--quiet", TABLE.pathname] })
-    .outputSync();
-  if (!success) throw new Error("the table was written, and could not be formatted");
-}
-
 /** Returns the numbers of the faults that have no test. */
 export function untested(rows: readonly FaultRow[]): number[] {
   const tested = new Set(rows.map(({ fault }) => fault));
   return Array.from({ length: LAST }, (_, index) => index + 1).filter((fault) => !tested.has(fault));
 }
 
-/** Returns a list for people: each fault with the names of its tests and their files. */
+/** Returns a list for people: each fault and each bug of `ANCESTORS`, with its tests and their files. */
 export function listed(rows: readonly FaultRow[]): string {
   const lines = [...Map.groupBy(rows, ({ fault }) => fault)].flatMap(([fault, tests]) => [
     `fault ${fault}`,
     ...tests.map(({ name, path }) => `  ${name}\n    ${path}`),
   ]);
+  const bugs = ANCESTORS.map(([bug, test, path]) => `${bug}\n  ${test}\n    ${path}`);
   const missing = untested(rows).map((fault) => `fault ${fault} has no test`);
-  return `${[...lines, ...missing].join("\n")}\n`;
+  return `${[...lines, ...bugs, ...missing].join("\n")}\n`;
 }
 
 if (import.meta.main) {
   const rows = allRows();
-  if (Deno.args.includes("--write")) writeTable(rows);
   Deno.stdout.writeSync(new TextEncoder().encode(listed(rows)));
   if (untested(rows).length > 0) Deno.exit(1);
 }
