@@ -1,4 +1,4 @@
-/** Functions that compare, join and convert bytes, and that read and write big-endian numbers at a position. */
+/** Functions that compare, join and convert bytes, and that read and write big-endian numbers and varints. */
 
 import { Buffer } from "node:buffer";
 
@@ -124,4 +124,32 @@ export function u32At(bytes: Uint8Array, at: number): number {
 /** Read an unsigned 64-bit number. Numbers from 2^53 on may be rounded, but never to less than 2^53. */
 export function u64At(bytes: Uint8Array, at: number): number {
   return u32At(bytes, at) * 0x1_0000_0000 + u32At(bytes, at + 4);
+}
+
+/** Write a 32-bit number as a varint; see `storage/FORMAT.md`. Returns the offset after the last byte. */
+export function putVarint(bytes: Uint8Array, at: number, value: number): number {
+  while (value >= 128) {
+    bytes[at++] = value & 127 | 128;
+    value >>>= 7;
+  }
+  bytes[at] = value;
+  return at + 1;
+}
+
+/** Read the varint that begins at the offset `at`. {@link varintBytes} returns how many bytes it takes. */
+export function varintAt(bytes: Uint8Array, at: number): number {
+  let byte = bytes[at]!;
+  if (byte < 128) return byte;
+  let value = byte & 127;
+  for (let shift = 7; shift < 35; shift += 7) {
+    byte = bytes[++at]!;
+    value |= (byte & 127) << shift;
+    if (byte < 128) break;
+  }
+  return value >>> 0;
+}
+
+/** How many bytes a 32-bit number takes as a varint. */
+export function varintBytes(value: number): number {
+  return value < 1 << 7 ? 1 : value < 1 << 14 ? 2 : value < 1 << 21 ? 3 : value < 1 << 28 ? 4 : 5;
 }

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { anyText } from "./testing/any_text.ts";
-import { assertEquals } from "./testing/assert.ts";
+import { assert, assertEquals } from "./testing/assert.ts";
 import {
   compareBytes,
   concatBytes,
@@ -9,7 +9,10 @@ import {
   encodeUtf8,
   equalBytes,
   fromHex,
+  putVarint,
   toHex,
+  varintAt,
+  varintBytes,
 } from "./bytes.ts";
 
 const bytes = fc.uint8Array({ maxLength: 20 });
@@ -47,4 +50,19 @@ Deno.test("bytes: any text survives UTF-8, and the strict decoder returns null f
   assertEquals(decodeUtf8Strict(Uint8Array.of(0xef, 0xbb, 0xbf, 65)), "\ufeffA");
   assertEquals(decodeUtf8Strict(Uint8Array.of(0xff)), null);
   assertEquals(decodeUtf8(Uint8Array.of(0xff)), "\ufffd");
+});
+
+Deno.test("bytes: varints have the shortest encoding, and decoding returns the value", () => {
+  fc.assert(fc.property(fc.oneof(fc.nat(300), fc.nat(2 ** 21 + 5), fc.nat(2 ** 32 - 1)), (value) => {
+    const bytes = new Uint8Array(8);
+    const end = putVarint(bytes, 1, value);
+    assertEquals(end - 1, varintBytes(value));
+    assertEquals(varintAt(bytes, 1), value);
+    assert(end === 2 || bytes[end - 1] !== 0);
+  }));
+  for (const value of [0, 127, 128, 16383, 16384, 2 ** 21, 2 ** 28 - 1, 2 ** 28, 2 ** 32 - 1]) {
+    const bytes = new Uint8Array(5);
+    assertEquals(putVarint(bytes, 0, value), varintBytes(value));
+    assertEquals(varintAt(bytes, 0), value);
+  }
 });

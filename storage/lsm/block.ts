@@ -15,7 +15,7 @@
  */
 
 import { ByteWriter } from "../../actors/runtime/byte_writer.ts";
-import { u32At } from "../../actors/runtime/bytes.ts";
+import { putVarint, u32At, varintAt, varintBytes } from "../../actors/runtime/bytes.ts";
 import { REMOVED } from "./cursor.ts";
 import { compareKeys, TABLE_KEY_BYTES } from "./table_key.ts";
 
@@ -182,31 +182,4 @@ export class BlockBuilder extends ByteWriter {
     this.#restarts = [];
     return block;
   }
-}
-
-/** Write a 32-bit number as a varint; see `storage/FORMAT.md`. Returns the offset after the last byte. */
-export function putVarint(bytes: Uint8Array, at: number, value: number): number {
-  while (value >= 128) {
-    bytes[at++] = value & 127 | 128;
-    value >>>= 7;
-  }
-  bytes[at] = value;
-  return at + 1;
-}
-
-/** Read the varint that begins at the offset `at`. {@link varintBytes} returns how many bytes it takes. */
-export function varintAt(bytes: Uint8Array, at: number): number {
-  let byte = bytes[at]!;
-  if (byte < 128) return byte;
-  let value = byte & 127;
-  for (let shift = 7; shift < 35; shift += 7) {
-    byte = bytes[++at]!;
-    value |= (byte & 127) << shift;
-    if (byte < 128) break;
-  }
-  return value >>> 0;
-}
-
-export function varintBytes(value: number): number {
-  return value < 1 << 7 ? 1 : value < 1 << 14 ? 2 : value < 1 << 21 ? 3 : value < 1 << 28 ? 4 : 5;
 }

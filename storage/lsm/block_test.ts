@@ -1,7 +1,7 @@
 import fc from "fast-check";
-import { compareBytes, toHex } from "../../actors/runtime/bytes.ts";
+import { compareBytes, toHex, varintAt, varintBytes } from "../../actors/runtime/bytes.ts";
 import { assert, assertEquals, assertThrows } from "../../actors/runtime/testing/assert.ts";
-import { BlockBuilder, BlockWalker, findInBlock, putVarint, varintAt, varintBytes } from "./block.ts";
+import { BlockBuilder, BlockWalker, findInBlock } from "./block.ts";
 import { REMOVED } from "./cursor.ts";
 
 /** Many of these keys share a prefix, and some are prefixes of others. */
@@ -82,20 +82,5 @@ Deno.test("planted bug is caught: the block builder stores a wrong byte of some 
     assertThrows(() => likeItsTwin(300));
   } finally {
     BlockBuilder.prototype.add = add;
-  }
-});
-
-Deno.test("varints: they have the shortest encoding, and decoding returns the value", () => {
-  fc.assert(fc.property(fc.oneof(fc.nat(300), fc.nat(2 ** 21 + 5), fc.nat(2 ** 32 - 1)), (value) => {
-    const bytes = new Uint8Array(8);
-    const end = putVarint(bytes, 1, value);
-    assertEquals(end - 1, varintBytes(value));
-    assertEquals(varintAt(bytes, 1), value);
-    assert(end === 2 || bytes[end - 1] !== 0);
-  }));
-  for (const value of [0, 127, 128, 16383, 16384, 2 ** 21, 2 ** 28 - 1, 2 ** 28, 2 ** 32 - 1]) {
-    const bytes = new Uint8Array(5);
-    assertEquals(putVarint(bytes, 0, value), varintBytes(value));
-    assertEquals(varintAt(bytes, 0), value);
   }
 });

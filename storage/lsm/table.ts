@@ -9,11 +9,12 @@
  */
 
 import { zstdDecompressSync } from "node:zlib";
+import { varintAt, varintBytes } from "../../actors/runtime/bytes.ts";
 import { Slab } from "../../actors/runtime/slab.ts";
 import { EngineError, isDamage } from "../engine.ts";
 import { asEngineError } from "../files.ts";
 import { READ_TRIES } from "../journal/reader.ts";
-import { BlockWalker, findInBlock, varintAt, varintBytes } from "./block.ts";
+import { BlockWalker, findInBlock } from "./block.ts";
 import { mayHold } from "./bloom.ts";
 import {
   COMPRESSION,
