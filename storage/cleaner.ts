@@ -18,8 +18,8 @@
  */
 
 import { LIMITS } from "../actors/runtime/limits.ts";
+import { sleep } from "../actors/runtime/periodic.ts";
 import { EngineError, type Pace } from "./engine.ts";
-import { pause } from "./files.ts";
 import type { Journal } from "./journal/journal.ts";
 import type { JournalOptions } from "./journal/options.ts";
 
@@ -123,7 +123,7 @@ export class Cleaner {
     const { pace, clock } = this.#options;
     const isPressing = () => this.#owner.deadBytes() * 4 > this.#journal.sizeBytes * 3;
     while (pace && !this.#isStopped && !pace.trySpend(copiedBytes) && !isPressing()) {
-      await pause(clock, PACE_MS);
+      await sleep(clock, PACE_MS);
     }
   }
 
@@ -137,7 +137,7 @@ export class Cleaner {
     for (const copiedBytes of this.#owner.rewrite(oldest, SLICE_BYTES)) {
       this.#check();
       if (copiedBytes > 0 && this.#options.sync === "always") await this.#journal.sync();
-      else await pause(this.#options.clock);
+      else await sleep(this.#options.clock, 0);
       await afterSlice(copiedBytes);
     }
     this.#check();

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type Clock, type Disk, DiskError, type DiskFile } from "../actors/runtime/environment.ts";
+import { type Disk, DiskError, type DiskFile } from "../actors/runtime/environment.ts";
 import { EngineError, type EngineErrorCode, passes } from "./engine.ts";
 
 const DAMAGED_SUFFIX = ".damaged";
@@ -44,11 +44,6 @@ export function tryRemove(disk: Disk, path: string): void {
   try {
     if (disk.exists(path)) disk.remove(path);
   } catch { /* the file stays */ }
-}
-
-/** Resolves after `ms` milliseconds. Long work calls this with 0 ms from time to time, so that other tasks can run. */
-export function pause(clock: Clock, ms = 0): Promise<void> {
-  return new Promise((resolve) => void clock.after(ms, resolve));
 }
 
 /** Hard-link a damaged file under a second name, so that an operator can examine it after it has been replaced. */

@@ -4,7 +4,7 @@ import type { ActorContext } from "./actor.ts";
 import type { Clock } from "./environment.ts";
 import type { Body, Kind, Protocol } from "./messages.ts";
 
-/** Resolves after a delay. */
+/** Resolves after a delay. Long work calls this with 0 ms from time to time, so that other tasks can run. */
 export function sleep(clock: Clock, delayMs: number): Promise<void> {
   return new Promise((resolve) => void clock.after(delayMs, resolve));
 }

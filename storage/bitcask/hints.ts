@@ -9,8 +9,9 @@
 
 import { equalBytes } from "../../actors/runtime/bytes.ts";
 import { DiskError, type DiskFile } from "../../actors/runtime/environment.ts";
+import { sleep } from "../../actors/runtime/periodic.ts";
 import { type Damage, EngineError } from "../engine.ts";
-import { asEngineError, pause, tryRemove, writeAll } from "../files.ts";
+import { asEngineError, tryRemove, writeAll } from "../files.ts";
 import type { Journal } from "../journal/journal.ts";
 import type { JournalOptions, SegmentIdentity } from "../journal/options.ts";
 import { READ_TRIES } from "../journal/reader.ts";
@@ -227,7 +228,7 @@ export class Hints {
       encoder.add(content, found.end);
       if (found.end < pauseAt) continue;
       pauseAt = found.end + SLICE_BYTES;
-      await pause(this.#options.clock);
+      await sleep(this.#options.clock, 0);
       if (!journal.find(segment)) return false;
     }
     writeAll(file, [encoder.finish(identity)], 0);

@@ -12,8 +12,9 @@
  */
 
 import { type Disk, DiskError, type DiskFile } from "../../actors/runtime/environment.ts";
+import { sleep } from "../../actors/runtime/periodic.ts";
 import { EngineError } from "../engine.ts";
-import { makeDurableDirectory, pause, writeAll } from "../files.ts";
+import { makeDurableDirectory, writeAll } from "../files.ts";
 import { BY_REFERENCE_BYTES, RecordBuffer } from "./batch.ts";
 import { END_RECORD, newSegment, SEGMENT_HEADER_BYTES } from "./format.ts";
 import type { JournalOptions, LossRecord, SegmentIdentity } from "./options.ts";
@@ -83,7 +84,7 @@ export async function copySegments(
     let done = 0; // must not decrease when the copy is verified, although the offsets begin at 0 again
     const onSlice = (offset: number) => {
       onProgress(done = Math.max(done, Math.min(1, offset / newest.sizeBytes)));
-      return pause(clock);
+      return sleep(clock, 0);
     };
     const { scan } = await copyRecords({ ...newest, file }, { ...segment, file: to }, null, onSlice);
     const [damage] = scan.damage;

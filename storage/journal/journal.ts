@@ -17,8 +17,9 @@
  */
 
 import type { Lock } from "../../actors/runtime/environment.ts";
+import { sleep } from "../../actors/runtime/periodic.ts";
 import { type Damage, passes } from "../engine.ts";
-import { asEngineError, isExhausted, makeDurableDirectory, pause } from "../files.ts";
+import { asEngineError, isExhausted, makeDurableDirectory } from "../files.ts";
 import { copySegments, makeCopy, refuseUnfinished } from "./copy.ts";
 import { recover, type Recovered } from "./open.ts";
 import type { JournalOptions, Replay, SegmentIdentity } from "./options.ts";
@@ -214,7 +215,7 @@ export class Journal extends Writer {
           onProgress(Math.min(1, (done + found.end) / total));
           if (found.end < pauseAt) continue;
           pauseAt = found.end + SLICE_BYTES;
-          await pause(this.#options.clock);
+          await sleep(this.#options.clock, 0);
         }
       } catch (error) {
         if (passes(error)) throw error; // no file descriptor was left, so the file may be intact

@@ -10,8 +10,8 @@
 
 import type { Timer } from "../../actors/runtime/environment.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
+import { sleep } from "../../actors/runtime/periodic.ts";
 import { EngineError } from "../engine.ts";
-import { pause } from "../files.ts";
 import { compact, flush, isLogTooLong, shortenLog } from "./compaction.ts";
 import { type Job, jobTables, pickFully, pickJob } from "./pick.ts";
 import { lostPartitions, quarantine, salvage } from "./salvage.ts";
@@ -201,7 +201,7 @@ export class Background {
 
   /** Let other work run. @throws {EngineError} rejects when background work must stop */
   async #pause(ms = 0): Promise<void> {
-    await pause(this.#tree.options.clock, ms);
+    await sleep(this.#tree.options.clock, ms);
     this.#refuse();
   }
 

@@ -15,6 +15,7 @@
  */
 
 import { toHex } from "../../actors/runtime/bytes.ts";
+import { sleep } from "../../actors/runtime/periodic.ts";
 import {
   type Change,
   checkChanges,
@@ -25,7 +26,6 @@ import {
   type ScanOptions,
   type ScanPage,
 } from "../engine.ts";
-import { pause } from "../files.ts";
 import { CHANGES_RECORD, DROP_RECORD, encodeChanges, encodeDrop } from "../log_records.ts";
 import { Background } from "./background.ts";
 import { openTree } from "./open.ts";
@@ -197,7 +197,7 @@ export class LsmEngine implements Engine {
   /** Resolves when `durable` has resolved and `delayMs` has passed. Even a delay of 0 lets other work run first. */
   #later(durable: Promise<void>, delayMs: number): Promise<void> {
     if (this.#delayed?.durable === durable) return this.#delayed.later;
-    const later = Promise.all([durable, pause(this.#tree.options.clock, delayMs)]).then(() => {});
+    const later = Promise.all([durable, sleep(this.#tree.options.clock, delayMs)]).then(() => {});
     later.catch(() => {}); // callers may ignore a failure
     this.#delayed = { durable, later };
     return later;

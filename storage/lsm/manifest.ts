@@ -15,8 +15,9 @@
  */
 
 import { LIMITS } from "../../actors/runtime/limits.ts";
+import { sleep } from "../../actors/runtime/periodic.ts";
 import { EngineError, passes } from "../engine.ts";
-import { checkFormat, pause } from "../files.ts";
+import { checkFormat } from "../files.ts";
 import { type Journal, openJournal } from "../journal/journal.ts";
 import type { JournalRecord } from "../journal/options.ts";
 import { decodeEdit, EDIT_VERSION, editVersion, encodeEdit } from "./edit_codec.ts";
@@ -163,7 +164,7 @@ export class Manifest {
         if (!passes(error) || this.onFull === null) throw error;
         // Do not append the edit again: the journal has kept it, and writes it when the disk has space.
         this.onFull(error);
-        await pause(this.#options.clock, LIMITS.fullProbeMs);
+        await sleep(this.#options.clock, LIMITS.fullProbeMs);
         durable = this.journal.sync();
       }
     }

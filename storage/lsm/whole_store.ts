@@ -9,8 +9,9 @@
  * @module
  */
 
+import { sleep } from "../../actors/runtime/periodic.ts";
 import { type Damage, EngineError, passes } from "../engine.ts";
-import { asEngineError, pause } from "../files.ts";
+import { asEngineError } from "../files.ts";
 import { makeCopy } from "../journal/copy.ts";
 import { openManifest } from "./manifest.ts";
 import { Table, tablePath } from "./table.ts";
@@ -84,7 +85,7 @@ async function verifyTable(tree: Tree, meta: TableMeta): Promise<Damage[]> {
       slicedBytes += sizeBytes;
       if (slicedBytes < sliceBytes) continue;
       slicedBytes = 0;
-      await pause(clock);
+      await sleep(clock, 0);
     }
   } catch (error) {
     note(0, error);
