@@ -174,7 +174,7 @@ export class Coordinator {
   #onGet(received: GetRequest): void {
     const request = this.context.tracer.follow("read", received);
     const terms = this.#admit(request, "R", request.r === 0 ? this.#quorum.r : request.r);
-    if (terms !== null) this.#begin(new GetUnderWay(request, terms, this.#nextTicket++, this));
+    if (terms !== null) this.#begin(new GetUnderWay(request, terms, this.#nextTicket++, this, this.options));
   }
 
   #onPut(received: PutRequest): void {

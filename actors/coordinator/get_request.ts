@@ -9,7 +9,7 @@ import { shownValues } from "../objects/conflicts.ts";
 import { encodeContext } from "../objects/context.ts";
 import { seenIn } from "../objects/object.ts";
 import { isItemKey } from "../objects/stored_key.ts";
-import type { Coordinator } from "./coordinator.ts";
+import type { Coordinator, CoordinatorOptions } from "./coordinator.ts";
 import { KeyRead, type ReadTerms } from "./key_read.ts";
 import type { Place } from "./place.ts";
 import type { GetOutcome, GetRequest } from "./protocol.ts";
@@ -18,22 +18,31 @@ import type { GetOutcome, GetRequest } from "./protocol.ts";
 const LINGER_MS = 250;
 const NOTHING: GetOutcome = { ok: true, values: [], context: new Uint8Array(0) };
 
+type Phase =
+  /** The client waits for its answer. */
+  | { readonly name: "reading" }
+  /** The client has its answer. The read waits for slow replicas until `endsAt`. */
+  | { readonly name: "lingering"; readonly endsAt: number }
+  /** Slow replicas have had enough time. */
+  | { readonly name: "ended" };
+
+const READING: Phase = { name: "reading" };
+const ENDED: Phase = { name: "ended" };
+
 export class GetUnderWay {
   /** When the read began, on the coordinator's clock. */
   readonly begunAt: number;
   /** Whether a replica has a newer ring than this node. The read starts again when that ring arrives here. */
   outdated = false;
-  /** When the client got its answer; null until then. After that, the read only waits for slow replicas. */
-  #answeredAt: number | null = null;
-  /** Whether slow replicas have had enough time to answer. */
-  #hadEnoughTime = false;
+  #phase = READING;
   #read!: KeyRead;
 
   constructor(
     readonly request: GetRequest,
     readonly terms: ReadTerms,
     public ticket: number,
-    readonly coordinator: Coordinator,
+    readonly coordinator: Pick<Coordinator, "nodes" | "answer">,
+    readonly options: Pick<CoordinatorOptions, "budget" | "conflicts" | "wallMs">,
   ) {
     this.begunAt = coordinator.nodes.now();
   }
@@ -56,12 +65,12 @@ export class GetUnderWay {
   }
 
   get answered(): boolean {
-    return this.#answeredAt !== null;
+    return this.#phase !== READING;
   }
 
   /** Whether the client has its answer, and all replicas that were asked have answered or had enough time. */
   get settled(): boolean {
-    return this.answered && (this.#hadEnoughTime || this.#read.isSettled);
+    return this.#phase === ENDED || this.answered && this.#read.isSettled;
   }
 
   onReplicaRead(replica: NodeId, answer: ReadAnswer): void {
@@ -75,7 +84,7 @@ export class GetUnderWay {
   }
 
   onSweep(now: number): void {
-    if (this.#answeredAt !== null) this.#hadEnoughTime = now >= this.#answeredAt + LINGER_MS;
+    if (this.#phase.name === "lingering" && now >= this.#phase.endsAt) this.#phase = ENDED;
     if (this.answered || this.outdated) return;
     this.#read.onSweep(now);
     this.#conclude();
@@ -89,7 +98,7 @@ export class GetUnderWay {
   /** Sends the merged object to the stale replicas. */
   repair(): void {
     const { quorum, quorum: { stamp }, place: { partition, epoch } } = this.#read;
-    const { nodes, options: { budget } } = this.coordinator;
+    const { coordinator: { nodes }, options: { budget } } = this;
     for (const { replica, object } of quorum.repairs()) {
       // Skip the repair if the budget for background work is spent: the next read or anti-entropy will do it.
       if (budget.trySpend(object.length)) {
@@ -108,7 +117,7 @@ export class GetUnderWay {
     const object = this.#read.quorum.response();
     this.#read.lookForStale();
     if (object === null) return this.#answer(NOTHING);
-    const { conflicts, wallMs } = this.coordinator.options;
+    const { conflicts, wallMs } = this.options;
     const { values, goneMs } = shownValues(conflicts, object, wallMs);
     const { key } = this.request;
     const context = encodeContext(seenIn(object), key, this.#read.place.ring.clusterId);
@@ -128,7 +137,7 @@ export class GetUnderWay {
   }
 
   #answer(outcome: GetOutcome): void {
-    this.#answeredAt = this.coordinator.nodes.now();
+    this.#phase = { name: "lingering", endsAt: this.coordinator.nodes.now() + LINGER_MS };
     this.coordinator.answer(this, outcome);
   }
 }
