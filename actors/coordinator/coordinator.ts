@@ -188,12 +188,14 @@ export class Coordinator {
       }
     }
     const request = this.context.tracer.follow("write", received);
+    if (request.again) request.span?.set({ retry: true });
     const terms = this.#admit(request, "W", request.w === 0 ? this.#quorum.w : request.w);
     if (terms !== null) this.#begin(new PutUnderWay(request, terms, this.#nextTicket++, this));
   }
 
   /** Returns the quorum that a request must meet. If the request cannot begin, sends a refusal and returns null. */
   #admit(request: GetRequest | PutRequest, name: string, needed: number): PutTerms | null {
+    request.span?.set({ origin: request.origin.actor, ...(request.client && { client: request.client }) });
     const refusal = this.#refusal(request.deadline, name, needed);
     if (refusal !== null) {
       this.#send(request, refusal);
@@ -240,6 +242,7 @@ export class Coordinator {
       this.#forget(request);
     } else if (request instanceof GetUnderWay && request.answered) this.#lingering.add(request);
     else if (request.outdated && this.nodes.ring.epoch > request.place.epoch) {
+      request.request.span?.note("restarts", `ring ${this.nodes.ring.epoch}`);
       this.renew(request);
       request.start();
       this.#settle(request);

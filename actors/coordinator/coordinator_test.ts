@@ -16,6 +16,7 @@ import { LIMITS } from "../runtime/limits.ts";
 import type { ActorSpec } from "../runtime/mod.ts";
 import { assert, assertEquals } from "../runtime/testing/assert.ts";
 import { oneForOne, stage } from "../runtime/testing/stage.ts";
+import type { Span, Tracer } from "../runtime/tracing.ts";
 import { coordinator, type CoordinatorOptions } from "./coordinator.ts";
 import type { Liveness } from "../gossiper/rumour.ts";
 import { COORDINATOR_CORE } from "./core.ts";
@@ -79,6 +80,7 @@ async function begin(more: Partial<CoordinatorOptions> = {}, down: readonly Node
     });
     return { name, start };
   };
+  let tracer!: Tracer;
   const listener: ActorSpec<Listener> = {
     name: "listener",
     start: () => ({
@@ -95,7 +97,10 @@ async function begin(more: Partial<CoordinatorOptions> = {}, down: readonly Node
   };
   const gossiper: ActorSpec<Gossiper> = {
     name: "gossiper",
-    start: () => ({ describe: () => down.map((node) => ({ node, liveness: "down" })) }),
+    start(context) {
+      tracer = context.tracer;
+      return { describe: () => down.map((node) => ({ node, liveness: "down" })) };
+    },
   };
   const actor = coordinator({
     node: SELF,
@@ -133,6 +138,7 @@ async function begin(more: Partial<CoordinatorOptions> = {}, down: readonly Node
     messages,
     reach,
     taught,
+    tracer,
     clock,
     system,
     now: () => environment.clock.now(),
@@ -389,6 +395,29 @@ Deno.test("coordinator: if replicas have a newer ring, requests wait for that ri
   assertEquals(outcomes, [], "answers to the first attempt do not count");
   for (const ticket of tickets()) for (const replica of [SELF, B]) await read(replica, NOTHING, ticket);
   assertEquals(outcomes, ["ok", "ok"]);
+  await system.stop();
+});
+
+Deno.test("coordinator: a trace shows a restart under a newer ring, and a client's retry", async () => {
+  const spans: Span[] = [];
+  const { ref, get, put, read, describe, clock, system, tracer } = await begin();
+  tracer.onSpan = (span) => spans.push(span);
+  const trace = new Uint8Array(25).fill(1);
+  const epoch = RING.epoch + 1;
+  await get({ trace });
+  await read(B, { ok: false, code: "wrong-epoch", epoch });
+  ref.tell("ring", { ring: { ...RING, epoch } });
+  await describe();
+  for (const replica of [SELF, B]) await read(replica, NOTHING);
+  for (const again of [false, true]) {
+    await put("v", { trace, again });
+    await clock.advance(6_000);
+  }
+  assertEquals(spans.map(({ name, attributes: { restarts, retry } }) => [name, restarts, retry]), [
+    ["read", [`ring ${epoch}`], undefined],
+    ["write", undefined, undefined],
+    ["write", undefined, true],
+  ]);
   await system.stop();
 });
 

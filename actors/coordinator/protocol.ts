@@ -124,6 +124,8 @@ interface Received extends Origin, Traced {
   readonly patient?: boolean;
   /** The time at which the sender stops waiting, on the local monotonic clock. */
   readonly deadline: number;
+  /** `host:port` of the client. Only set for a traced request of the native protocol. */
+  readonly client?: string;
 }
 
 export type GetRequest = Received & LaidOut<typeof getBody>;

@@ -102,7 +102,7 @@ class Lead {
 
   /** Reads the key and writes the changed value. Begins neither the read nor the write after the deadline. */
   async #make(
-    { key, change, requestId }: IdentifiedChange,
+    { key, change, requestId, trace }: IdentifiedChange,
     deadline: number,
     patient: boolean,
   ): Promise<ChangeOutcome> {
@@ -113,7 +113,7 @@ class Lead {
     const remainingMs = () => deadline - this.#now();
     const late = failure("overloaded", "too many changes of this key at the same time; try again", true);
     if (remainingMs() <= 0) return late;
-    const read = await this.coordinator.get(key, { patient, timeoutMs: remainingMs() });
+    const read = await this.coordinator.get(key, { patient, trace, timeoutMs: remainingMs() });
     if (!read.ok) return { ...read, definite: true };
     const { context } = read;
     const current = youngest(read);
@@ -126,7 +126,7 @@ class Lead {
       if (write === undefined) return { ok: true, isWritten: false, answer, sizeBytes, context };
       if (remainingMs() <= 0) return late;
       const { value, ...terms } = write;
-      const options = { ...terms, requestId, context, patient, timeoutMs: remainingMs() };
+      const options = { ...terms, requestId, context, patient, trace, timeoutMs: remainingMs() };
       const written = await this.coordinator.put(key, value, options);
       if (!written.ok) return written;
       const done = { ok: true, isWritten: true, context: written.context } as const;

@@ -17,6 +17,7 @@ import {
   text,
 } from "../runtime/shape.ts";
 import { LIMITS } from "../runtime/limits.ts";
+import type { Traced } from "../runtime/tracing.ts";
 
 const identifiedChange = record({
   key: bytes(LIMITS.storedKeyBytes, 1),
@@ -25,7 +26,7 @@ const identifiedChange = record({
   /** Makes sure that a retried change is made only once. */
   requestId: hexId(16),
 });
-export type IdentifiedChange = Shaped<typeof identifiedChange>;
+export type IdentifiedChange = Shaped<typeof identifiedChange> & Pick<Traced, "trace">;
 export type KeyChange = Omit<IdentifiedChange, "requestId">;
 
 const changeOutcome = outcome(

@@ -18,7 +18,7 @@ import type { Ref } from "../runtime/messages.ts";
 import type { Done } from "./joined_requests.ts";
 import { Tickets } from "./tickets.ts";
 
-export interface GetTerms extends Pick<GetRequest, "sloppy" | "patient"> {
+export interface GetTerms extends Pick<GetRequest, "sloppy" | "patient" | "trace"> {
   /** How many replicas must answer. Default: the node's R. */
   readonly r?: number;
   /** How long to wait for the answer. Default 5 seconds, at most a minute. */
@@ -76,7 +76,7 @@ export class CoordinatorClient {
     const { self: { address: origin }, tracer } = this.context;
     const deadline = this.deadlineOf(terms);
     const ticket = this.#open(deadline, false, done);
-    const read = { key, r, sloppy, patient, origin, ticket, deadline, trace: tracer.begin() };
+    const read = { key, r, sloppy, patient, origin, ticket, deadline, trace: terms.trace ?? tracer.begin() };
     const result = this.#coordinator.tell("get", read);
     if (result !== "sent") this.#tickets.refuse(ticket, result);
   }
@@ -110,7 +110,7 @@ export class CoordinatorClient {
       origin: this.context.self.address,
       ticket,
       deadline,
-      trace: this.context.tracer.begin(),
+      trace: terms.trace ?? this.context.tracer.begin(),
     });
     if (result !== "sent") this.#tickets.refuse(ticket, result);
   }

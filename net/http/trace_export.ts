@@ -129,7 +129,13 @@ async function readLine(connection: Connection): Promise<string> {
 /** Kinds of spans in OTLP: a step within a process, and the handling of a request from outside. */
 const INTERNAL = 1, SERVER = 2;
 /** The names of the spans that measure how a request from a client or from another node is handled. */
-const REQUESTS: ReadonlySet<string> = new Set(["read", "write", "read the replica", "write the replica"]);
+const REQUESTS: ReadonlySet<string> = new Set([
+  "read",
+  "write",
+  "increment",
+  "read the replica",
+  "write the replica",
+]);
 /** The OTLP status code of a span whose step failed. */
 const ERROR = 2;
 

@@ -17,6 +17,7 @@ import type { Timer } from "../../actors/runtime/environment.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import { Recent } from "../../actors/runtime/recent.ts";
 import type { Protocol, Ref } from "../../actors/runtime/messages.ts";
+import type { Traced } from "../../actors/runtime/tracing.ts";
 import type { Channel } from "../wire/channel.ts";
 import { writeOutcome } from "../wire/codec.ts";
 import type { Connections } from "./connections.ts";
@@ -121,8 +122,8 @@ export class ClientSession {
     const refusal = this.#refusalOf(key, "read");
     if (refusal) return this.#reply(number, false, refusal);
     const ticket = this.#open(number, deadline, key.length, false);
-    const request = { key, r, sloppy, patient: false, origin: this.owner.address, ticket, deadline, trace };
-    const result = this.#coordinator.tell("get", request);
+    const request = { key, r, sloppy, patient: false, origin: this.owner.address, ticket, deadline };
+    const result = this.#coordinator.tell("get", this.#traced(request, trace));
     if (result !== "sent") this.owner.tickets.refuse(ticket, result);
   }
 
@@ -137,7 +138,7 @@ export class ClientSession {
     const refusal = this.#refusalOf(key, "write") ?? checkValue(value, body.crc32c) ??
       (context && !opened ? BAD_CONTEXT : null);
     if (refusal) return this.#reply(number, true, refusal);
-    if (body.adds) return this.#onIncrement(number, deadline, body);
+    if (body.adds) return this.#onIncrement(number, deadline, body, trace);
     const sizeBytes = key.length + (value?.length ?? 0) + (context?.length ?? 0);
     const ticket = this.#open(number, deadline, sizeBytes, true);
     const request = {
@@ -150,19 +151,23 @@ export class ClientSession {
       ticket,
       deadline,
     };
-    const result = this.#coordinator.tell("put", trace ? { ...request, trace } : request);
+    const result = this.#coordinator.tell("put", this.#traced(request, trace));
     if (result !== "sent") this.owner.tickets.refuse(ticket, result);
   }
 
   /** Send an increment to the actor `lead`, so that one node makes all increments of a key, one after the other. */
-  #onIncrement(number: number, deadline: number, { key, value }: PutBody): void {
+  #onIncrement(number: number, deadline: number, { key, value }: PutBody, trace: Traced["trace"]): void {
     const { clock } = this.context.environment;
     const timeoutMs = deadline - clock.now();
     const amount = decodeUtf8(value ?? new Uint8Array(0));
     const change = { kind: "increment", amount, isWhole: false } as const;
     this.#inFlight.begin(0);
     const lead = this.context.ref<LeadProtocol>("lead");
-    void askLead(lead, { key, change, timeoutMs }).then((outcome) => {
+    const { span } = this.context.tracer.follow<Traced>("increment", { trace });
+    span?.set({ origin: this.owner.address.actor, client: this.channel.remote });
+    const request = { key, change, timeoutMs };
+    void askLead(lead, span ? { ...request, trace: span.trace } : request).then((outcome) => {
+      span?.end(outcome.ok ? null : `${outcome.code}: ${outcome.message}`);
       this.#inFlight.end(0);
       if (!outcome.ok) this.#reply(number, true, outcome);
       else {
@@ -172,6 +177,11 @@ export class ClientSession {
       }
       this.#wake?.();
     }).catch(this.context.crash);
+  }
+
+  /** If a request is traced, adds the trace context and the client's address to it. */
+  #traced<T>(request: T, trace: Traced["trace"]): T {
+    return trace ? { ...request, trace, client: this.channel.remote } : request;
   }
 
   #open(number: number, deadline: number, sizeBytes: number, isWrite: boolean): number {

@@ -1,10 +1,11 @@
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import type { Envelope } from "../../actors/runtime/messages.ts";
 import { type Messages, type Shape, shape, ShapeError } from "../../actors/runtime/shape.ts";
+import type { Traced } from "../../actors/runtime/tracing.ts";
 import type { Frame } from "./frame.ts";
 import type { FrameWriter } from "./frame_writer.ts";
 import { CONTROL, CONTROL_REPLY } from "./messages/control.ts";
-import { readMessage, writeMessage } from "./messages/message.ts";
+import { readMessage, traced, writeMessage } from "./messages/message.ts";
 
 /** The schemas of all control messages, by receiving actor and message kind. */
 export type ControlRegistry = { readonly [actor: string]: Messages };
@@ -45,8 +46,15 @@ export class ControlCodec {
       if (this.#asked.size >= LIMITS.asks) this.#forgetLate(now);
       if (this.#asked.size >= LIMITS.asks) return false;
     }
-    const control = { to: to.actor, kind, from: from.actor, body };
-    const written = writeMessage(writer, CONTROL, { number, remainingMs }, control);
+    // The trace context travels in the frame's header, not in the body.
+    const trace = (body as Traced | null)?.trace;
+    const control = {
+      to: to.actor,
+      kind,
+      from: from.actor,
+      body: trace ? withoutTrace(body as Traced) : body,
+    };
+    const written = writeMessage(writer, CONTROL, { number, remainingMs, trace }, control);
     if (written && ask !== undefined) {
       const asked = { reply: shapes.reply!, deadline: deadline ?? now + LIMITS.deadlineMs };
       this.#asked.set(`${to.node} ${number}`, asked);
@@ -71,7 +79,7 @@ export class ControlCodec {
       to: { node: self, actor: to },
       from: { node: sender, actor: from },
       kind,
-      body: shape(shapes.body, body),
+      body: traced(frame, shape(shapes.body, body) as object),
       ...(number > 0 ? { ask: number - 1 } : {}),
       ...(remainingMs > 0 ? { deadline: sentAt + remainingMs } : {}),
     };
@@ -96,6 +104,10 @@ export class ControlCodec {
   #forgetLate(now: number): void {
     for (const [key, { deadline }] of this.#asked) if (deadline <= now) this.#asked.delete(key);
   }
+}
+
+function withoutTrace({ trace: _, ...body }: Traced): object {
+  return body;
 }
 
 /** Returns the time left until a deadline, for a frame: whole milliseconds, at least 1; 0 if there is no deadline. */

@@ -90,6 +90,8 @@ Deno.test("traces: the trace of a write shows its coordinator, the replicas on a
       `    ${SYNC} ${n3}`,
     ]);
     assertEquals(attributeOf(spans, "write", "denamo.needed"), ["2"]);
+    assertEquals(attributeOf(spans, "write", "denamo.origin"), ["listener"]);
+    assertMatch(attributeOf(spans, "write", "denamo.client").join(), /^[^:]+:\d+$/);
     const [write] = spans.filter(({ name }) => name === "write");
     const sync = spans.find(({ name, node }) => name === SYNC && node === n1)!;
     assert(BigInt(sync.startTimeUnixNano) >= BigInt(write!.startTimeUnixNano), "sync before write");
@@ -99,6 +101,22 @@ Deno.test("traces: the trace of a write shows its coordinator, the replicas on a
     await cluster.sleep(3_000);
     assertEquals(treeOf(spans, "read").length, 3);
     assertEquals(attributeOf(spans, "read", "denamo.siblings"), ["2"]);
+    assertEquals(attributeOf(spans, "read", "denamo.client").length, 1);
+  }));
+
+Deno.test("traces: an increment's trace shows the read and the write, also if another node makes them", () =>
+  withTraces(3, async (cluster, spans) => {
+    const leads = new Set<string>();
+    for (const [index, address] of cluster.addresses.entries()) {
+      await using client = await cluster.connect({ to: [index] });
+      await client.increment("k");
+      await cluster.sleep(3_000);
+      const steps = treeOf(spans, "increment").filter((line) => !line.startsWith("    "));
+      const lead = steps.at(-1)!.split(" ").at(-1)!;
+      assertEquals(steps, [`increment ${address}`, `  read ${lead}`, `  write ${lead}`]);
+      leads.add(lead);
+    }
+    assertEquals(leads.size, 1);
   }));
 
 Deno.test("traces: with one owner down, a write's trace shows the stand-in node, and a read's trace shows the nodes that answered", () =>
