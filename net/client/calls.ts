@@ -146,6 +146,7 @@ export class Calls {
       least = burden;
       this.#chosen = at;
     }
+    if (best && owners && !owners.includes(best.node.address)) this.#links.missedOwners = owners;
     return best;
   }
 

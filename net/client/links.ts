@@ -1,6 +1,7 @@
 /**
  * The connections of a client. It connects to a few members, which it chooses at random, so that many clients spread
- * over all nodes. A client that knows its zone prefers members there.
+ * over all nodes. A client that knows its zone prefers members there. If none of these members owns a key that
+ * the client uses, it also connects to an owner of that key (Dynamo, section 6.4).
  *
  * Several nodes are tried at the same time ("happy eyeballs", RFC 8305). Each has a short head start before the next
  * one is tried. So a node that hangs delays the client only by that time.
@@ -18,8 +19,10 @@ import { ABOUT } from "../wire/messages/handshake.ts";
 import type { Place } from "../../actors/gossiper/facts.ts";
 import { readMessage } from "../wire/messages/message.ts";
 
-/** The most nodes to which a client is connected at the same time. */
+/** The most nodes to which a client is connected at the same time, unless it needs more to reach owners of keys. */
 const MOST_LINKS = 3;
+/** A client with this many connections opens no further ones to owners of keys. */
+const MOST_LINKS_WITH_OWNERS = 32;
 /** How long the client waits for a node to answer before it also tries to connect to the next node. */
 const HEAD_START_MS = 100;
 /** The longest pause between attempts to connect while a call waits for a node. Each failure doubles the pause. */
@@ -38,6 +41,8 @@ export class Links {
   readonly #trying = new Map<string, Channel | null>();
   /** Other addresses of nodes to which the client is already connected. The client does not try these addresses. */
   readonly #aliases = new Set<string>();
+  /** The owners of the last key whose call went to another node. The next search tries to connect to one of them. */
+  missedOwners: readonly string[] = [];
   /** The client uses only nodes of this cluster. Null until a connected node can serve requests. */
   #clusterId: string | null = null;
   /** Whether the client is looking for more nodes. */
@@ -80,18 +85,22 @@ export class Links {
 
   /** Connect to more nodes if too few are connected, with backoff. `isNeeded` is true if calls wait for a node. */
   search(isNeeded: boolean): void {
-    if (this.isSearching || this.isClosed || !this.#isShort("all") && !this.#isShort("near")) return;
+    if (this.isSearching || this.isClosed) return;
+    const isOwnerWanted = this.missedOwners.some((address) => this.#isWantedOwner(address));
+    if (!isOwnerWanted && !this.#isShort("all") && !this.#isShort("near")) return;
     const pauseMs = Math.min(isNeeded ? NEEDED_MAX_MS : SPARE_MAX_MS, BEAT_MS * 2 ** this.#fruitless) *
       this.#haste;
     if (this.settings.environment.clock.now() < this.#searchedAt + pauseMs) return;
     this.isSearching = true;
     const before = this.open.length;
     const isWanted = (address: string) =>
-      this.#isShort("all") || this.#near.has(address) && this.#isShort("near");
+      this.#isShort("all") || this.#near.has(address) && this.#isShort("near") ||
+      this.#isWantedOwner(address);
     void this.#tryAll(this.#candidates(), isWanted).then((attempts) => {
       // Some connection attempts may still be running. Report that no node was found only after all have failed.
       if (attempts.length > 0) void Promise.any(attempts).catch((error) => this.#onNoneFound(error));
       this.isSearching = false;
+      this.missedOwners = [];
       this.#fruitless = this.open.length > before ? 0 : Math.min(16, this.#fruitless + 1);
       this.#searchedAt = this.settings.environment.clock.now();
       this.#haste = 0.5 + this.settings.environment.random.next() / 2;
@@ -130,6 +139,18 @@ export class Links {
       (of === "all" || this.#near.has(link.node.address))
     );
     return fit.length < Math.min(MOST_LINKS, of === "all" ? this.#known.length : this.#near.size);
+  }
+
+  /** Whether the client should open an additional connection to this node, to reach one of the `missedOwners`. */
+  #isWantedOwner(address: string): boolean {
+    const owners = this.missedOwners;
+    if (!owners.includes(address) || this.isFar(address)) return false;
+    // In a small cluster, any `MOST_LINKS` members include an owner of every key.
+    if (this.#members.length - owners.length < MOST_LINKS || this.#isShort("all")) return false;
+    return this.open.length + this.#trying.size < MOST_LINKS_WITH_OWNERS &&
+      !this.open.some((link) =>
+        owners.includes(link.node.address) && this.calls.fitnessOf(link) === FITNESS.fit
+      );
   }
 
   /** The addresses of the members or, while they are unknown, the addresses with which the client was created. */
@@ -175,12 +196,13 @@ export class Links {
 
   async #try(address: string): Promise<void> {
     const { clock, network } = this.settings.environment;
+    const isAdditional = this.#isWantedOwner(address);
     this.#trying.set(address, null);
     try {
       const channel = new Channel(await connectTo(network, address), clock);
       this.#trying.set(address, channel);
       if (this.isClosed) channel.close(CLOSED);
-      this.#adopt(await Link.over(channel, address, this.settings.core));
+      this.#adopt(await Link.over(channel, address, this.settings.core), isAdditional);
     } catch (error) {
       const reason = reasonOf(error);
       throw reason.includes(address) ? error : new NetworkError("failed", `${address}: ${reason}`);
@@ -189,7 +211,8 @@ export class Links {
     }
   }
 
-  #adopt(link: Link): void {
+  /** Start to use a new connection. Unless it `isAdditional`, it replaces the worst one if there are too many. */
+  #adopt(link: Link, isAdditional: boolean): void {
     const { address, node, channel } = link;
     const { random } = this.settings.environment;
     const isKnown = this.open.some((other) => other.node.nodeId === node.nodeId);
@@ -207,7 +230,7 @@ export class Links {
     this.#whyNone = null;
     void channel.run((frame) => this.#onFrame(link, frame)).then(() => this.#onClosed(link));
     const used = this.open.filter(({ isRetired }) => !isRetired);
-    if (used.length > MOST_LINKS) {
+    if (used.length > MOST_LINKS && !isAdditional) {
       this.retire(used.sort((a, b) => this.#rankOf(a) - this.#rankOf(b)).at(-1)!);
     }
     this.calls.onChange();

@@ -1,6 +1,9 @@
 /** Tests of the client: the requests that it refuses, and the nodes that it chooses. */
 
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../actors/runtime/testing/assert.ts";
+import { partitionOf } from "../../../actors/ring_manager/ring.ts";
+import { encodeUtf8 } from "../../../actors/runtime/bytes.ts";
+import type { SeenMessage } from "../../../actors/simulated/links.ts";
 import { LIMITS } from "../../../actors/runtime/limits.ts";
 import { Client } from "../../../net/client/client.ts";
 import { Node } from "../../../net/node.ts";
@@ -62,8 +65,8 @@ Deno.test("a client refuses invalid arguments, names the wrong one, and can stil
     assertEquals((await client.get("k")).texts(), ["v"]);
   }));
 
-Deno.test("client: a client that discovers the nodes sends most requests directly to an owner of the key", () =>
-  onStage({ nodes: 6, seed: 3 }, async ({ cluster }) => {
+Deno.test("in a cluster of ten nodes, a client that discovers the nodes sends each request to an owner of the key", () =>
+  onStage({ nodes: 10, seed: 3 }, async ({ cluster }) => {
     const forwarded = async () => {
       const counts = await Promise.all(cluster.addresses.map(async (_, index) => {
         await using one = await cluster.connect({ to: [index] });
@@ -81,6 +84,25 @@ Deno.test("client: a client that discovers the nodes sends most requests directl
     assert(byOneNode > 30, `${byOneNode} of 100 were sent on`);
     await using client = await cluster.connect({ to: [0, 1, 2, 3, 4, 5], discover: true });
     await cluster.sleep(1_000);
-    const straight = await write(client);
-    assert(straight < 15, `${straight} of 100 were sent on`);
+    await write(client); // the client connects to owners meanwhile
+    assertEquals(await write(client), 0);
   }));
+
+Deno.test("if all owners of a key are down, a client writes through other nodes and rarely tries the owners", () => {
+  let dials = 0;
+  const onMessage = ({ what, from }: SeenMessage) => void (what === "connect" && from === "alice" && dials++);
+  return onStage({ nodes: 10, seed: 3, onMessage }, async ({ cluster, world }) => {
+    const client = await Client.connect(cluster.addresses, { environment: world.environment("alice") });
+    const { members, owners } = await client.admin("ring", {});
+    const down = owners[partitionOf(encodeUtf8("k"), owners.length)]!.map((at) => members[at]!.address);
+    for (const index of down.map((address) => cluster.addresses.indexOf(address))) cluster.kill(index);
+    const write = async () => {
+      dials = 0;
+      for (let n = 0; n < 25; n++) await Promise.all([client.put("k", "v"), cluster.sleep(400)]);
+    };
+    await cluster.sleep(15_000); // the other nodes notice that the owners are down
+    await write();
+    await write();
+    assert(dials >= 3 && dials <= 15, `${dials} attempts to connect during 25 writes`);
+  });
+});
