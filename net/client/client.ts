@@ -138,7 +138,7 @@ export class Client implements AsyncDisposable {
    * Add a number to a key, and return the new number. A missing key counts as 0, and `amount` may be negative or a
    * fraction. No concurrent increment is lost. But while nodes cannot reach each other, two calls may return the same
    * sum. If the call fails and its `definite` is false, the amount may have been added: repeat the call only if adding
-   * it twice does no harm.
+   * it twice does no harm. The result has no context, because the next increment needs none.
    */
   async increment(key: Bytes, amount = 1, options: CallOptions = {}): Promise<number> {
     checkOptions("increment", options);
@@ -154,9 +154,8 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * The items of a key: named values, sorted by name. A key can have several types of items at the same time.
-   * Redis clients write the types `hash` (the fields of a hash and their values), `set` (its members) and `sortedSet`
-   * (its members and their scores).
+   * The items of a key: named values, sorted by name. A key can have several types of items at the same time. Redis
+   * clients write the types `hash` (fields and their values), `set` (members) and `sortedSet` (members and scores).
    */
   items(key: Bytes, type: ItemType = "items"): Items {
     return new Items(this.#verbs, toBytes(key), type);

@@ -36,7 +36,7 @@ export interface ConnectOptions {
   readonly authority?: string;
   /** Time, random numbers and sockets. Default: the real ones. */
   readonly environment?: ClientEnvironment;
-  /** Only for tests: replaces functions that make the client's decisions, to simulate a bug. */
+  /** @ignore Only for denamo's own tests: replaces functions that make the client's decisions, to simulate a bug. */
   readonly core?: Partial<ClientCore>;
 }
 

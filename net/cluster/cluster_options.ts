@@ -20,7 +20,7 @@ export interface ClusterOptions {
   readonly machines?: number;
   /** Options of every node. The cluster chooses ports and paths itself. */
   readonly node?: Omit<NodeOptions, "host" | "port" | "advertise" | "seeds">;
-  /** Only for denamo's own tests: faulty replacements for functions of the nodes (`NodeCores`), to simulate bugs. */
+  /** @ignore Only for denamo's own tests: replaces functions of the nodes (`NodeCores`), to simulate bugs. */
   readonly cores?: object | ((index: number) => object);
   /** Options of every client. */
   readonly client?: Omit<ConnectOptions, "environment">;
