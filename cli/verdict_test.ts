@@ -12,8 +12,8 @@ import { showVerdict } from "./commands/health.ts";
 /** The verdict on a cluster that has differed from a healthy one in these facts for a minute. */
 function verdictOn(change: typeof CASES[number][1]): Verdict {
   const memory = new Memory();
-  memory.judge(findProblems({ ...WELL, ...change }), 0);
-  return memory.judge(findProblems({ ...WELL, ...change }), 60_000);
+  memory.verdictFor(findProblems({ ...WELL, ...change }), 0);
+  return memory.verdictFor(findProblems({ ...WELL, ...change }), 60_000);
 }
 
 const DEGRADED = verdictOn(CASES.find(([codes]) => codes.join() === "member-down")![1]);

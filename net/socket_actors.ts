@@ -61,8 +61,8 @@ export function outsideOf(materials: Materials, ports: Ports): Outside {
     others: {
       ask: (...request) => askAt(env, ...request),
       async identify(at) {
-        const { nodeId: node, life, address, clusterId } = await identify(env, at);
-        return { node, life, address, clusterId };
+        const { nodeId: node, startNumber, address, clusterId } = await identify(env, at);
+        return { node, life: startNumber, address, clusterId };
       },
     },
     onRequest: (elapsedMs) => figures.durations.observe(elapsedMs),

@@ -159,7 +159,7 @@ class CountsIdenticalReplies extends ReadQuorum {
   }
 }
 
-class CountsNotWhole extends ReadQuorum {
+class CountsIncomplete extends ReadQuorum {
   override add(replica: string, answer: ReadAnswer): void {
     const counted = !answer.ok && answer.code === "not-whole"
       ? { ok: true as const, object: answer.object }
@@ -168,7 +168,7 @@ class CountsNotWhole extends ReadQuorum {
   }
 }
 
-class IgnoresNotWhole extends ReadQuorum {
+class IgnoresIncomplete extends ReadQuorum {
   override add(replica: string, answer: ReadAnswer): void {
     const silent = !answer.ok && answer.code === "not-whole"
       ? { ok: false, code: "unavailable" } as const
@@ -201,8 +201,8 @@ class CountsOneTwice extends ReadQuorum {
 for (
   const [bug, make] of Object.entries<Make>({
     "it counts only identical answers": (options) => new CountsIdenticalReplies(options),
-    "it counts a replica that may have lost data": (options) => new CountsNotWhole(options),
-    "it ignores the object of a replica that may have lost data": (options) => new IgnoresNotWhole(options),
+    "it counts a replica that may have lost data": (options) => new CountsIncomplete(options),
+    "it ignores the object of a replica that may have lost data": (options) => new IgnoresIncomplete(options),
     "it treats a damaged object as a missing one": (options) => new CountsTheDamaged(options),
     "it counts one replica twice": (options) => new CountsOneTwice(options),
   })
@@ -211,7 +211,7 @@ for (
 }
 
 Deno.test("read quorum: planted bugs are detected: read repair skips replicas that lost data, or writes to every replica", () => {
-  const onlyCounted: Make = (options) => new IgnoresNotWhole(options);
+  const onlyCounted: Make = (options) => new IgnoresIncomplete(options);
   assert(found(repairsWhatIsStale(onlyCounted)));
   class SendsToAll extends ReadQuorum {
     override repairs() {

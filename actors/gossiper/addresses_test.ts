@@ -4,9 +4,9 @@ import { Addresses, type Announcement, MOST_ANNOUNCED } from "./addresses.ts";
 
 const idOf = (n: number) => n.toString(16).padStart(32, "0");
 const memberOf = (n: number) => ({ id: idOf(n), address: `joined:${n + 1}`, zone: "z", weight: 1 });
-const announcementOf = (n: number, life: number, address = `moved:${life}`) => ({
+const announcementOf = (n: number, startNumber: number, address = `moved:${startNumber}`) => ({
   node: idOf(n),
-  life,
+  life: startNumber,
   address,
 });
 

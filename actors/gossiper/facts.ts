@@ -18,8 +18,8 @@ import {
 import { ADDED, type Version } from "../runtime/protocol_version.ts";
 
 export const processStart = struct({
-  /** The start number, at least 1. It grows each time the node starts, and is saved in the node's journal. */
-  life: u32,
+  /** At least 1. It grows each time the node starts, and is saved in the node's journal. */
+  startNumber: u32,
   /** Random, drawn when the process starts. */
   bootId: hex(8),
 });
@@ -29,7 +29,7 @@ export type ProcessStart = LaidOut<typeof processStart>;
 export const facts = struct({
   nodeId: hex(16),
   bootId: hex(8),
-  life: u32,
+  startNumber: u32,
   /** The boot ids of the node's earlier starts, the latest first. */
   pastBootIds: array(u8, hex(8)),
   clusterId: hex(16),

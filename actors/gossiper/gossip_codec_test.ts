@@ -8,7 +8,7 @@ const u32 = fc.nat(0xffffffff);
 const id = (sizeBytes: number) => fc.uint8Array({ minLength: sizeBytes, maxLength: sizeBytes }).map(toHex);
 const rumour: fc.Arbitrary<Rumour> = fc.record({
   node: id(16),
-  life: fc.integer({ min: 1, max: 0xffffffff }),
+  startNumber: fc.integer({ min: 1, max: 0xffffffff }),
   boot: id(8),
   incarnation: u32,
   heartbeat: fc.maxSafeNat(),
@@ -49,7 +49,7 @@ Deno.test("gossip codec: a message that breaks a rule of the format is rejected"
     "neither question nor answer": [1, [2]],
     "an epoch past 2^53-1": [2, [0xff]],
     "more rumours than there are": [14, [2]],
-    "a life of 0": [first + 16, [0, 0, 0, 0]],
+    "a start number of 0": [first + 16, [0, 0, 0, 0]],
     "a heartbeat past 2^53-1": [first + 32, [0xff]],
     "an unknown liveness": [first + 40, [3]],
   };

@@ -38,13 +38,13 @@ export interface GossiperOptions extends ProcessStart {
   readonly node: NodeId;
   /** How many members get a message in each gossip round, and the milliseconds between two rounds. */
   readonly heartbeat: { readonly fanout: number; readonly intervalMs: number };
-  readonly onLife: (node: NodeId, life: ProcessStart) => void;
+  readonly onStart: (node: NodeId, start: ProcessStart) => void;
   /**
    * Called when gossip reports another process with this node's id and the same or a higher start number (a counter of
    * process starts). The disk was probably restored from an older copy. The node must then raise its start number, and
    * send the gossiper the message `outlive`.
    */
-  readonly onForgotten: (life: ProcessStart) => void;
+  readonly onForgotten: (start: ProcessStart) => void;
   readonly addresses: Addresses;
   readonly collection: Collection;
   readonly clocks: ClusterClock;
@@ -64,8 +64,8 @@ export function gossiper(options: GossiperOptions): ActorSpec<GossiperProtocol> 
       const manager = context.ref<RingManagerProtocol>("ring_manager");
       const { ring } = await manager.ask("current", {}, { timeoutMs: 10_000 });
       const { clock, random } = context.environment;
-      const { node: self, life, bootId: boot, heartbeat } = options;
-      const own = { self, life, boot, random, ...heartbeat };
+      const { node: self, startNumber, bootId: boot, heartbeat } = options;
+      const own = { self, startNumber, boot, random, ...heartbeat };
       membership ??= options.core.membership(own, ringDigest(ring), clock.now());
       return new Gossiper(options, context, membership, ring).handlers();
     },
@@ -90,7 +90,7 @@ class Gossiper {
       },
       round: () => this.#onRound(),
       ring: ({ ring }) => this.#onRing(ring),
-      outlive: ({ life }) => this.membership.outlive(life),
+      outlive: ({ startNumber }) => this.membership.outlive(startNumber),
       describe: () => this.membership.describe(this.#now()),
     };
   }
@@ -121,7 +121,7 @@ class Gossiper {
     from: NodeId,
     { message, wallMs, collection, addresses = [] }: GossiperProtocol["gossip"][0],
   ): void {
-    const { onLife, onForgotten, onDuplicate } = this.options;
+    const { onStart, onForgotten, onDuplicate } = this.options;
     this.options.clocks.hear(from, wallMs, this.#now());
     this.options.collection.hear(from, collection);
     for (const announcement of addresses) this.options.addresses.onHeard(announcement);
@@ -131,10 +131,10 @@ class Gossiper {
     if (answer !== null) this.#send(from, answer);
     this.#publish(changes);
     this.#compareRings(from, gossip);
-    for (const { node, life, boot: bootId } of gossip.rumours) onLife(node, { life, bootId });
-    const { isFenced, laterLife } = this.membership;
+    for (const { node, startNumber, boot: bootId } of gossip.rumours) onStart(node, { startNumber, bootId });
+    const { isFenced, laterStart } = this.membership;
     if (isFenced) onDuplicate();
-    else if (laterLife !== null) onForgotten(laterLife);
+    else if (laterStart !== null) onForgotten(laterStart);
   }
 
   /** Sends this node's ring to the sender of a gossip message if the sender has an older ring. */
@@ -151,7 +151,7 @@ class Gossiper {
     this.context.ref<GossiperProtocol>({ node: to, actor: "gossiper" }).tell("gossip", {
       message: encodeGossip(gossip),
       wallMs: Math.trunc(this.context.environment.clock.wall()),
-      collection: this.options.collection.said(),
+      collection: this.options.collection.report(),
       addresses: this.options.addresses.toTell(),
     });
   }

@@ -30,7 +30,7 @@ const RING: Ring = { ...ALONE, epoch: 5, members: IDS.map(memberOf), owners: [[0
 const ASK = { timeoutMs: 5_000 };
 const ROUND_MS = 1_000;
 const BOOT = "0b".repeat(8);
-const SAID = { announced: 3, closed: 2, sealed: 1, isSure: true };
+const ROUNDS = { announced: 3, closed: 2, sealed: 1, isSure: true };
 
 type Manager = { current: [unknown, { ring: Ring }]; sendRing: [{ node: NodeId }, void] };
 type Coordinator = {
@@ -41,7 +41,7 @@ type Handoff = { round: [unknown, void] };
 
 const rumour = (node: NodeId, more: Partial<Rumour> = {}): Rumour => ({
   node,
-  life: 1,
+  startNumber: 1,
   boot: "01".repeat(8),
   incarnation: 0,
   heartbeat: 1,
@@ -73,20 +73,20 @@ async function begin(ring = RING) {
     start: () => ({ round: () => void told.push("deliver hints") }),
   };
   const note = (what: string) => (node: NodeId) => void told.push(`${what} ${short(node)}`);
-  const life = ({ life }: ProcessStart) => `life ${life}`;
+  const start = ({ startNumber }: ProcessStart) => `start ${startNumber}`;
   const actor = gossiper({
     node: SELF,
-    life: 2,
+    startNumber: 2,
     bootId: BOOT,
     heartbeat: { fanout: 2, intervalMs: ROUND_MS },
-    onLife: (node, heard) => void told.push(`${short(node)} has ${life(heard)}`),
-    onForgotten: (heard) => void told.push(`forgotten: ${life(heard)}`),
+    onStart: (node, heard) => void told.push(`${short(node)} has ${start(heard)}`),
+    onForgotten: (heard) => void told.push(`forgotten: ${start(heard)}`),
     onDuplicate: () => void told.push("duplicate"),
     addresses: {
       onHeard: ({ address }: { address: string }) => void told.push(`address ${address}`),
       toTell: () => [{ node: SELF, life: 2, address: "127.0.0.1:9" }],
     } as never,
-    collection: { hear: note("epochs of"), said: () => SAID } as never,
+    collection: { hear: note("rounds of"), report: () => ROUNDS } as never,
     clocks: {
       hear: (node: NodeId, wallMs: number) => void told.push(`clock of ${short(node)} ${wallMs}`),
       setMembers: (ids: readonly NodeId[]) => void told.push(`${ids.length} members`),
@@ -106,7 +106,7 @@ async function begin(ring = RING) {
   const message = (gossip: Partial<Gossip> & Pick<Gossip, "rumours">) => ({
     message: encodeGossip({ digest: ringDigest(ring), isAnswer: true, ...gossip }),
     wallMs: 77,
-    collection: SAID,
+    collection: ROUNDS,
   });
   return {
     clock,
@@ -152,10 +152,10 @@ Deno.test("gossiper: each message contains the sender's clock and address, its r
   const { clock, sent, stop } = await begin();
   await clock.advance(0);
   const [{ body, gossip }] = sent() as [ReturnType<typeof sent>[0]];
-  assertEquals([body.wallMs, body.collection], [clock.wall(), SAID]);
+  assertEquals([body.wallMs, body.collection], [clock.wall(), ROUNDS]);
   assertEquals(body.addresses, [{ node: SELF, life: 2, address: "127.0.0.1:9" }]);
   assertEquals([gossip.digest, gossip.isAnswer], [ringDigest(RING), false]);
-  assertEquals(gossip.rumours[0], rumour(SELF, { life: 2, boot: BOOT }));
+  assertEquals(gossip.rumours[0], rumour(SELF, { startNumber: 2, boot: BOOT }));
   await stop();
 });
 
@@ -184,11 +184,11 @@ Deno.test("gossiper: it ignores the clock and the addresses in a message that do
   await hear(B, body);
   assertEquals(told(), [
     "clock of b2 77",
-    "epochs of b2",
+    "rounds of b2",
     "address 127.0.0.1:8",
     "address 127.0.0.1:9",
-    "b2 has life 1",
-    "c3 has life 1",
+    "b2 has start 1",
+    "c3 has start 1",
   ]);
   ref.tell("gossip", body);
   await describe();
@@ -226,16 +226,17 @@ Deno.test("gossiper: it sends the ring to members with an older ring, and logs a
 
 Deno.test("gossiper: it reports if gossip shows a higher restart count for this node, or a second process with this node's id", async () => {
   const { hear, message, told, ref, describe, stop } = await begin();
-  const other = (life: number) => message({ rumours: [rumour(SELF, { life, boot: "0c".repeat(8) })] });
+  const other = (startNumber: number) =>
+    message({ rumours: [rumour(SELF, { startNumber, boot: "0c".repeat(8) })] });
   const last = () => told().at(-1);
   await hear(B, other(1));
-  assertEquals(last(), "a1 has life 1", "the other start is older than this one");
+  assertEquals(last(), "a1 has start 1", "the other start is older than this one");
   await hear(B, other(4));
-  assertEquals(last(), "forgotten: life 4");
-  ref.tell("outlive", { life: 5 });
-  assertEquals((await describe())[0]!.life, 5);
+  assertEquals(last(), "forgotten: start 4");
+  ref.tell("outlive", { startNumber: 5 });
+  assertEquals((await describe())[0]!.startNumber, 5);
   await hear(B, other(4));
-  assertEquals(last(), "a1 has life 4", "this start is now later than the other one");
+  assertEquals(last(), "a1 has start 4", "this start is now later than the other one");
   await hear(B, other(6));
   assertEquals(last(), "duplicate", "the other process still runs, and raised its start number");
   await stop();
@@ -253,6 +254,6 @@ Deno.test("gossiper: a silent member becomes suspect, and later down; when it re
   await clock.advance(30 * ROUND_MS);
   assertEquals(told(), ["b2 is down", "b2 is lost", "c3 is down", "c3 is lost"]);
   await hear(B, message({ rumours: [rumour(B, { heartbeat: 6 })] }));
-  assertEquals(told(), ["clock of b2 77", "epochs of b2", "b2 has life 1", "b2 is alive", "deliver hints"]);
+  assertEquals(told(), ["clock of b2 77", "rounds of b2", "b2 has start 1", "b2 is alive", "deliver hints"]);
   await stop();
 });

@@ -42,13 +42,13 @@ import { compareRumours, type Gossip, type Liveness, MOST_RUMOURS, type Rumour }
 
 export type LivenessChange = Pick<Rumour, "node" | "liveness">;
 
-/** This node's view of a member. `life` counts the member's process starts; it is 0 until gossip about it arrives. */
-export interface MemberView extends Pick<Rumour, "node" | "liveness" | "life" | "incarnation"> {
+/** This node's view of a member. `startNumber` is 0 until gossip about the member arrives. */
+export interface MemberView extends Pick<Rumour, "node" | "liveness" | "startNumber" | "incarnation"> {
   /** The time since the last news of the member; 0 for this node itself. */
   readonly silentMs: number;
 }
 
-export interface MembershipOptions extends Pick<Rumour, "life" | "boot"> {
+export interface MembershipOptions extends Pick<Rumour, "startNumber" | "boot"> {
   readonly self: NodeId;
   readonly random: Random;
   readonly fanout: number;
@@ -99,20 +99,22 @@ export class Membership {
   #digest: RingDigest;
 
   constructor(readonly options: MembershipOptions, digest: RingDigest, nowMs: number) {
-    const { self: node, life, boot } = options;
+    const { self: node, startNumber, boot } = options;
     this.#digest = digest;
     this.#lastMs = nowMs;
-    this.#self = { node, life, boot, incarnation: 0, heartbeat: 0, liveness: "alive" };
+    this.#self = { node, startNumber, boot, incarnation: 0, heartbeat: 0, liveness: "alive" };
   }
 
   /** Another process that has this node's id and the same or a higher restart count. Null if none is known. */
-  get laterLife(): ProcessStart | null {
+  get laterStart(): ProcessStart | null {
     const [latest] = [...this.#outlived].sort(([, a], [, b]) => b - a);
-    return latest && latest[1] >= this.#self.life ? { bootId: latest[0], life: latest[1] } : null;
+    return latest && latest[1] >= this.#self.startNumber
+      ? { bootId: latest[0], startNumber: latest[1] }
+      : null;
   }
 
-  outlive(life: number): void {
-    if (life > this.#self.life) this.#self = { ...this.#self, life, incarnation: 0 };
+  outlive(startNumber: number): void {
+    if (startNumber > this.#self.startNumber) this.#self = { ...this.#self, startNumber, incarnation: 0 };
   }
 
   /** Null if the node is not a member. New members count as alive. */
@@ -138,7 +140,14 @@ export class Membership {
     const newcomers = members.filter((node) => node !== self && !this.#peers.has(node));
     for (const node of newcomers) {
       const detector = this.newDetector(options, this.#attendedMs);
-      const rumour: Rumour = { node, life: 0, boot: "", incarnation: 0, heartbeat: 0, liveness: "alive" };
+      const rumour: Rumour = {
+        node,
+        startNumber: 0,
+        boot: "",
+        incarnation: 0,
+        heartbeat: 0,
+        liveness: "alive",
+      };
       this.#peers.set(node, { rumour, detector, suspectMs: 0, retell: 0, asked: 0 });
     }
     return newcomers;
@@ -177,10 +186,10 @@ export class Membership {
   /** This node's view of every member. This node comes first. */
   describe(nowMs: number): MemberView[] {
     this.#attend(nowMs);
-    const { node, life, incarnation } = this.#self;
-    const views: MemberView[] = [{ node, liveness: "alive", life, incarnation, silentMs: 0 }];
-    for (const { rumour: { node, liveness, life, incarnation }, detector } of this.#peers.values()) {
-      views.push({ node, liveness, life, incarnation, silentMs: detector.silentMs(this.#attendedMs) });
+    const { node, startNumber, incarnation } = this.#self;
+    const views: MemberView[] = [{ node, liveness: "alive", startNumber, incarnation, silentMs: 0 }];
+    for (const { rumour: { node, liveness, startNumber, incarnation }, detector } of this.#peers.values()) {
+      views.push({ node, liveness, startNumber, incarnation, silentMs: detector.silentMs(this.#attendedMs) });
     }
     return views;
   }
@@ -219,10 +228,10 @@ export class Membership {
   #merge(rumour: Rumour): boolean {
     const peer = this.#peers.get(rumour.node);
     if (peer === undefined || compareRumours(rumour, peer.rumour) <= 0) return false;
-    const { liveness, life, boot, incarnation, heartbeat } = peer.rumour;
-    const isSameLife = rumour.life === life && rumour.boot === boot;
-    const isSign = !isSameLife || rumour.incarnation > incarnation || rumour.heartbeat > heartbeat;
-    if (isSign && isSameLife && liveness !== "down") peer.detector.onNews(this.#attendedMs);
+    const { liveness, startNumber, boot, incarnation, heartbeat } = peer.rumour;
+    const isSameStart = rumour.startNumber === startNumber && rumour.boot === boot;
+    const isSign = !isSameStart || rumour.incarnation > incarnation || rumour.heartbeat > heartbeat;
+    if (isSign && isSameStart && liveness !== "down") peer.detector.onNews(this.#attendedMs);
     else if (isSign) peer.detector.onReturn(this.#attendedMs);
     if (isSign) {
       peer.asked = 0;
@@ -230,7 +239,7 @@ export class Membership {
       this.#recent.add(peer);
     }
     // The first rumour about a member is not gossiped as a state change, because the ring already announces the member.
-    const isChanged = life > 0 && (!isSameLife || rumour.incarnation > incarnation);
+    const isChanged = startNumber > 0 && (!isSameStart || rumour.incarnation > incarnation);
     const isTold = isChanged || rumour.liveness !== liveness;
     // The member refuted a suspicion, but is suspected again. Restart the timeout after which it is declared down.
     if (isChanged && rumour.liveness === "suspect") peer.suspectMs = this.#attendedMs;
@@ -245,21 +254,21 @@ export class Membership {
       peer.suspectMs = this.#attendedMs;
     }
     peer.rumour = rumour;
-    if (rumour.life === 0) return;
+    if (rumour.startNumber === 0) return;
     peer.retell = RETELL * Math.ceil(Math.log2(this.#peers.size + 2));
     this.#changed.delete(peer);
     this.#changed.add(peer);
   }
 
   #onOwnRumour(rumour: Rumour): void {
-    const { life, boot, incarnation } = this.#self;
-    if (rumour.life === life && rumour.boot === boot) {
+    const { startNumber, boot, incarnation } = this.#self;
+    if (rumour.startNumber === startNumber && rumour.boot === boot) {
       if (rumour.liveness === "alive" || rumour.incarnation < incarnation) return;
       this.#self = { ...this.#self, incarnation: rumour.incarnation + 1 };
-    } else if (rumour.life >= life) {
+    } else if (rumour.startNumber >= startNumber) {
       const before = this.#outlived.get(rumour.boot);
-      if (before !== undefined && before < rumour.life) this.isFenced = true;
-      this.#outlived.set(rumour.boot, rumour.life);
+      if (before !== undefined && before < rumour.startNumber) this.isFenced = true;
+      this.#outlived.set(rumour.boot, rumour.startNumber);
     }
   }
 
@@ -268,8 +277,8 @@ export class Membership {
     const chosen = new Map<NodeId, Rumour>([[this.options.self, this.#self]]);
     const needless = new Set<NodeId>();
     const add = ({ rumour }: Peer) => {
-      const { node, life } = rumour;
-      if (life > 0 && chosen.size < MOST_RUMOURS && !needless.has(node)) chosen.set(node, rumour);
+      const { node, startNumber } = rumour;
+      if (startNumber > 0 && chosen.size < MOST_RUMOURS && !needless.has(node)) chosen.set(node, rumour);
     };
     const receiver = this.#peers.get(to);
     if (receiver !== undefined && receiver.rumour.liveness !== "alive") add(receiver);

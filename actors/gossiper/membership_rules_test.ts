@@ -16,8 +16,8 @@ const id = (i: number) => i.toString(16).padStart(32, "0");
 const boot = (i: number) => i.toString(16).padStart(16, "0");
 
 /** Creates what node `self` knows of the members 0 to `size` - 1. The boot id of the node is 5. */
-function membership(self: number, size: number, life = 1): Membership {
-  const options = { self: id(self), life, boot: boot(5), random: new SimulatedRandom("1"), fanout: 2 };
+function membership(self: number, size: number, startNumber = 1): Membership {
+  const options = { self: id(self), startNumber, boot: boot(5), random: new SimulatedRandom("1"), fanout: 2 };
   const one = new Membership({ ...options, intervalMs: ROUND_MS }, DIGEST, 0);
   one.setRing(DIGEST, range(0, size - 1).map(id), 0);
   return one;
@@ -28,7 +28,15 @@ function range(from: number, to: number): number[] {
 }
 
 function rumour(i: number, more: Partial<Rumour> = {}): Rumour {
-  return { node: id(i), life: 1, boot: boot(1), incarnation: 0, heartbeat: 1, liveness: "alive", ...more };
+  return {
+    node: id(i),
+    startNumber: 1,
+    boot: boot(1),
+    incarnation: 0,
+    heartbeat: 1,
+    liveness: "alive",
+    ...more,
+  };
 }
 
 function saying(...rumours: Rumour[]): Gossip {
@@ -63,8 +71,12 @@ Deno.test("membership: a long pause of this node itself does not count as silenc
 
 Deno.test("membership: when a new ring arrives, the node keeps what it knows about the members that remain", () => {
   const one = membership(1, 4);
-  one.onGossip(id(0), saying(rumour(0, { life: 3 }), rumour(2, { liveness: "suspect" }), rumour(9)), 1);
-  const known = () => one.describe(1).map(({ node, life }) => [Number(`0x${node}`), life]);
+  one.onGossip(
+    id(0),
+    saying(rumour(0, { startNumber: 3 }), rumour(2, { liveness: "suspect" }), rumour(9)),
+    1,
+  );
+  const known = () => one.describe(1).map(({ node, startNumber }) => [Number(`0x${node}`), startNumber]);
   assertEquals(known(), [[1, 1], [0, 3], [2, 1], [3, 0]]);
   assertEquals([0, 1, 2, 9].map((i) => one.liveness(id(i))), ["alive", "alive", "suspect", null]);
   one.setRing(DIGEST, [0, 1].map(id), 1);
@@ -102,16 +114,16 @@ Deno.test("membership: a silent member becomes suspect after five gossip rounds,
 });
 
 Deno.test("membership: if a member returns from an outage and goes silent again, it is suspected as quickly as before the outage", () => {
-  for (const [absence, life] of [[40, 1], [15, 2]] as const) {
+  for (const [absence, startNumber] of [[40, 1], [15, 2]] as const) {
     const one = membership(0, 2);
     run(one, range(1, 50), 1);
     run(one, range(51, 50 + absence));
-    one.onGossip(id(1), saying(rumour(1, { life, heartbeat: 100 })), (50 + absence) * ROUND_MS);
+    one.onGossip(id(1), saying(rumour(1, { startNumber, heartbeat: 100 })), (50 + absence) * ROUND_MS);
     const again = range(51 + absence, 60 + absence);
     assertEquals(
       run(one, again),
       [`${55 + absence} 1 suspect`],
-      `away for ${absence} rounds, then life ${life}`,
+      `away for ${absence} rounds, then start ${startNumber}`,
     );
   }
 });
@@ -127,15 +139,15 @@ Deno.test("membership: a member is not suspected while it sends other messages, 
 });
 
 Deno.test("membership: only a new heartbeat, a refutation or a restart counts as a sign that a member is alive", () => {
-  const known = { life: 2, boot: boot(5), incarnation: 1, heartbeat: 10 };
+  const known = { startNumber: 2, boot: boot(5), incarnation: 1, heartbeat: 10 };
   const cases: [more: Partial<Rumour>, isNews: boolean][] = [
     [{ heartbeat: 11 }, true],
     [{ incarnation: 2, heartbeat: 1 }, true],
     [{ boot: boot(6), incarnation: 0, heartbeat: 1 }, true],
-    [{ life: 3, boot: boot(1), incarnation: 0, heartbeat: 1 }, true],
+    [{ startNumber: 3, boot: boot(1), incarnation: 0, heartbeat: 1 }, true],
     [{ liveness: "suspect" }, false],
     [{ heartbeat: 9 }, false],
-    [{ life: 1, heartbeat: 99 }, false],
+    [{ startNumber: 1, heartbeat: 99 }, false],
   ];
   for (const [more, isNews] of cases) {
     const one = membership(0, 2);
@@ -163,20 +175,21 @@ Deno.test("membership: a node that hears that it is suspected raises its incarna
 
 Deno.test("membership: a node stops taking part in gossip if a second running process uses its id", () => {
   const one = membership(0, 2, 3);
-  const hear = (life: number) => one.onGossip(id(1), saying(rumour(0, { life, boot: boot(8) })), 1);
+  const hear = (startNumber: number) =>
+    one.onGossip(id(1), saying(rumour(0, { startNumber, boot: boot(8) })), 1);
   hear(2);
-  assertEquals(one.laterLife, null, "the other start is older than this one");
-  for (const life of [3, 4]) {
+  assertEquals(one.laterStart, null, "the other start is older than this one");
+  for (const startNumber of [3, 4]) {
     const copy = membership(0, 2, 3);
-    copy.onGossip(id(1), saying(rumour(0, { life, boot: boot(8) })), 1);
-    assertEquals(copy.laterLife, { life, bootId: boot(8) });
+    copy.onGossip(id(1), saying(rumour(0, { startNumber, boot: boot(8) })), 1);
+    assertEquals(copy.laterStart, { startNumber, bootId: boot(8) });
   }
   hear(4);
   hear(4);
   assertEquals(one.isFenced, false, "the same start number again proves nothing");
   one.outlive(5);
   hear(4);
-  assertEquals([one.laterLife, one.isFenced], [null, false], "starts that are older now are ignored");
+  assertEquals([one.laterStart, one.isFenced], [null, false], "starts that are older now are ignored");
   hear(6);
   assertEquals(one.isFenced, true);
   assertEquals(one.tick(ROUND_MS), { sends: [], changes: [] });
@@ -198,7 +211,7 @@ Deno.test("membership: in a small cluster, each message reports on every member,
 });
 
 Deno.test("membership: restarts, refutations and suspicions have priority over newer heartbeats in a message", () => {
-  for (const more of [{ life: 2 }, { incarnation: 1 }, { liveness: "suspect" }] as const) {
+  for (const more of [{ startNumber: 2 }, { incarnation: 1 }, { liveness: "suspect" }] as const) {
     const one = amongMany();
     one.onGossip(id(1), saying(rumour(150, more), rumour(151, more)), 1);
     one.onGossip(id(1), heard(1, 63, 2), 2);

@@ -11,8 +11,13 @@ const DIGEST = { epoch: 1, checksum: 7 };
 const id = (i: number) => i.toString(16).padStart(32, "0");
 const boot = (i: number) => i.toString(16).padStart(16, "0");
 
-function membership(self: number, size: number, life = 1, bootId = self): Membership {
-  const options = { self: id(self), life, boot: boot(bootId), random: new SimulatedRandom(`${self + 1}`) };
+function membership(self: number, size: number, startNumber = 1, bootId = self): Membership {
+  const options = {
+    self: id(self),
+    startNumber,
+    boot: boot(bootId),
+    random: new SimulatedRandom(`${self + 1}`),
+  };
   const one = new Membership({ ...options, fanout: 2, intervalMs: ROUND_MS }, DIGEST, 0);
   one.setRing(DIGEST, Array.from({ length: size }, (_, i) => id(i)), 0);
   return one;
@@ -213,7 +218,8 @@ Deno.test("FAULTS 52: if two processes use the same node id, exactly one of them
     for (let round = 1; round < 30; round++) {
       for (const twin of twins) {
         gossip(twin, other, round);
-        twin.outlive((twin.laterLife?.life ?? 0) + 1); // each process mistakes the other for its own earlier start
+        // Each process mistakes the other for its own earlier start.
+        twin.outlive((twin.laterStart?.startNumber ?? 0) + 1);
       }
     }
     const fenced = twins.filter((twin) => twin.isFenced);
@@ -233,23 +239,23 @@ function gossip(one: Membership, other: Membership, round: number): void {
 Deno.test("FAULTS 50: a node raises its restart counter if other members remember starts that it has forgotten", () => {
   // A copy with the same start number and a greater boot id would count as the later start here. The handshake
   // refuses such a copy.
-  for (const life of [1, 3]) {
+  for (const startNumber of [1, 3]) {
     const other = membership(0, 3);
     const before = membership(1, 3, 3, 11);
     for (let round = 1; round < 5; round++) gossip(before, other, round);
-    const copy = membership(1, 3, life, 10);
+    const copy = membership(1, 3, startNumber, 10);
     for (let round = 5; round < 10; round++) gossip(copy, other, round);
-    assertEquals(copy.laterLife, { life: 3, bootId: boot(11) });
+    assertEquals(copy.laterStart, { startNumber: 3, bootId: boot(11) });
     copy.outlive(4);
     for (let round = 10; round < 30; round++) gossip(copy, other, round);
-    assertEquals([copy.laterLife, copy.isFenced], [null, false]);
-    assertEquals(other.describe(30 * ROUND_MS).find(({ node }) => node === id(1))!.life, 4);
+    assertEquals([copy.laterStart, copy.isFenced], [null, false]);
+    assertEquals(other.describe(30 * ROUND_MS).find(({ node }) => node === id(1))!.startNumber, 4);
   }
 });
 
 const rumours: fc.Arbitrary<Rumour> = fc.record({
   node: fc.integer({ min: 1, max: 4 }).map(id),
-  life: fc.integer({ min: 1, max: 2 }),
+  startNumber: fc.integer({ min: 1, max: 2 }),
   boot: fc.integer({ min: 1, max: 2 }).map(boot),
   incarnation: fc.nat(2),
   heartbeat: fc.nat(3),

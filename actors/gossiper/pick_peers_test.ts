@@ -8,7 +8,7 @@ const OPTIONS = { expectedMs: 500, floorMs: 2_000, threshold: 8 };
 /** Creates members. `newsMs` are the times of the last news of each member. */
 function peers(...newsMs: number[]): Peer[] {
   return newsMs.map((ms, i) => ({
-    rumour: { node: `${i}`, life: 1, boot: "b", incarnation: 0, heartbeat: 0, liveness: "alive" },
+    rumour: { node: `${i}`, startNumber: 1, boot: "b", incarnation: 0, heartbeat: 0, liveness: "alive" },
     detector: new FailureDetector(OPTIONS, ms),
     suspectMs: 0,
     retell: 0,

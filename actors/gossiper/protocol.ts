@@ -22,7 +22,7 @@ export type GossiperProtocol = ProtocolOf<typeof GOSSIPER_MESSAGES> & {
   /** Send gossip to some members. Sent by the gossiper's own timer. */
   round: [Record<never, never>, void];
   ring: [{ ring: Ring }, void];
-  /** Raise this node's start number to `life`, so that its gossip counts as the newest. Never sent to a peer. */
-  outlive: [{ life: number }, void];
+  /** Raise this node's start number, so that its gossip counts as the newest. Never sent to a peer. */
+  outlive: [{ startNumber: number }, void];
   describe: [Record<never, never>, readonly MemberView[]];
 };

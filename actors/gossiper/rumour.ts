@@ -14,8 +14,8 @@ const LIVENESS: readonly Liveness[] = ["alive", "suspect", "down"];
 
 const rumour = struct({
   node: hex(16),
-  /** The start number: it grows each time the member's process starts. */
-  life: checked(u32, (life) => life > 0, "a start number of 0"),
+  /** It grows each time the member's process starts. */
+  startNumber: checked(u32, (number) => number > 0, "a start number of 0"),
   /** The boot id: random, drawn when the member's process starts. */
   boot: hex(8),
   /** The member itself raises this number to refute a suspicion. */
@@ -43,7 +43,7 @@ export type Gossip = LaidOut<typeof gossip>;
 
 /** Compares two rumours about the same member: positive if `a` is newer, negative if `b` is newer, 0 if equal. */
 export function compareRumours(a: Rumour, b: Rumour): number {
-  if (a.life !== b.life) return a.life - b.life;
+  if (a.startNumber !== b.startNumber) return a.startNumber - b.startNumber;
   if (a.boot !== b.boot) return a.boot < b.boot ? -1 : 1;
   return a.incarnation - b.incarnation || a.heartbeat - b.heartbeat ||
     LIVENESS.indexOf(a.liveness) - LIVENESS.indexOf(b.liveness);

@@ -141,10 +141,10 @@ class HintStore {
         if (gone > 0) this.#onForgotten();
       },
       left: () => ({ epoch: this.#ring.epoch, count: this.#hints.tally?.count ?? null }),
-      close: async ({ epoch }) => {
+      close: async ({ round }) => {
         const { core, collection } = this.options;
-        const hasOlder = await this.#hints.hasAny(({ stamp }) => core.isStale(stamp, epoch));
-        return { isClosed: !hasOlder && await collection.close(epoch) };
+        const hasOlder = await this.#hints.hasAny(({ stamp }) => core.isStale(stamp, round));
+        return { isClosed: !hasOlder && await collection.close(round) };
       },
       describe: () => this.#describe(),
     };

@@ -1,7 +1,7 @@
 import { type Engine, EngineError } from "../../storage/engine.ts";
 import { openMemoryEngine } from "../../storage/memory/engine.ts";
 import { withChanges } from "../../storage/testing/with_changes.ts";
-import { Collection, type CollectionOptions, NO_EPOCHS } from "../replica_store/collection.ts";
+import { Collection, type CollectionOptions, NO_ROUNDS } from "../replica_store/collection.ts";
 import type { VersionAnswer } from "../replica_store/protocol.ts";
 import type { Keep, ReadAnswer, ReplicaRead, WriteAnswer } from "../replica_store/key_requests.ts";
 import type { EncodedObject, NodeId } from "../objects/ids.ts";
@@ -48,8 +48,8 @@ const on = (engine: Engine, lossy = false) => ({ open: () => Promise.resolve({ e
 const collection = (more: Partial<CollectionOptions> = {}) =>
   new Collection({
     node: NODE,
-    known: NO_EPOCHS,
-    trust: "sure",
+    known: NO_ROUNDS,
+    certainty: "sure",
     members: () => [NODE],
     save: () => Promise.resolve(),
     ...more,
@@ -245,12 +245,12 @@ Deno.test("hint store: it blocks a round of tombstone collection while it holds 
   keep(objectOf(1, 1));
   assertEquals(await ref.ask("targets", {}, ASK), [AWAY]);
   assertEquals(await ref.ask("left", {}, ASK), { epoch: RING.epoch, count: 1 });
-  assertEquals(await ref.ask("close", { epoch: 5 }, ASK), { isClosed: false }, "an older hint is kept");
+  assertEquals(await ref.ask("close", { round: 5 }, ASK), { isClosed: false }, "an older hint is kept");
   discard(await page(), true);
   const { count, delivered, outdated } = await describe();
   assertEquals([count, delivered, outdated], [0, 0, 1]);
-  assertEquals(await ref.ask("close", { epoch: 5 }, ASK), { isClosed: false }, "round 5 was not announced");
-  assertEquals(await ref.ask("close", { epoch: 0 }, ASK), { isClosed: true });
+  assertEquals(await ref.ask("close", { round: 5 }, ASK), { isClosed: false }, "round 5 was not announced");
+  assertEquals(await ref.ask("close", { round: 0 }, ASK), { isClosed: true });
   await stop();
 });
 
@@ -344,7 +344,7 @@ Deno.test("hint store: its version vector id does not change when it deletes hin
 
 Deno.test("hint store: its actor id does not change when a read finds an outdated hint that another node created", async () => {
   let oldest = 0;
-  const known = { ...NO_EPOCHS, announced: 1 };
+  const known = { ...NO_ROUNDS, announced: 1 };
   const { keep, createVersion, read, describe, stop } = await begin({
     ...deciding({ isStale: (stamp) => stamp < oldest }),
     collection: collection({ known }),
@@ -362,7 +362,7 @@ Deno.test("hint store: its actor id does not change when a read finds an outdate
 });
 
 Deno.test("hint store: when a new write is merged into an older hint, the hint keeps its age", async () => {
-  const known = { ...NO_EPOCHS, announced: 9 };
+  const known = { ...NO_ROUNDS, announced: 9 };
   const { heard, keep, createVersion, page, stop } = await begin({ collection: collection({ known }) });
   keep(objectOf(1, 1), 5);
   createVersion("01".repeat(16));
@@ -376,7 +376,7 @@ Deno.test("hint store: when a new write is merged into an older hint, the hint k
 
 Deno.test("hint store: it creates no versions while its node is leaving, or has not yet learned which tombstones were garbage-collected", async () => {
   const isLeaving = { ...RING, change: { leaving: NODE } } as never;
-  const isNew = collection({ trust: "new", members: () => [NODE, AWAY] });
+  const isNew = collection({ certainty: "new", members: () => [NODE, AWAY] });
   const refusals: [code: string, more: Partial<HintStoreOptions>][] = [
     ["ring-changing", { current: () => ({ ring: isLeaving, isFenced: false }) }],
     ["unavailable", { collection: isNew }],

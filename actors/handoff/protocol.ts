@@ -47,10 +47,10 @@ export type HintStoreProtocol = ProtocolOf<typeof HINT_STORE_MESSAGES> & {
   /** Delete hints, unless they have changed since they were read. Never sent to a peer. */
   discard: [{ target: NodeId; hints: readonly Hint[]; isOutdated: boolean }, void];
   /**
-   * From now on, refuse hints from before the round `epoch` of tombstone collection. `isClosed` is false if the store
+   * From now on, refuse hints from before this round of tombstone collection. `isClosed` is false if the store
    * still has such old hints. Never sent to a peer.
    */
-  close: [{ epoch: number }, { isClosed: boolean }];
+  close: [{ round: number }, { isClosed: boolean }];
   describe: [Record<never, never>, HintStoreStatus];
 };
 

@@ -7,7 +7,7 @@
  *
  * - The identity is 16 random bytes, drawn when there is none. So a node with an empty directory is a new node. If
  *   damage has destroyed the identity, the journal does not open, and its files stay as they are.
- * - The start number (`life`) counts how often the journal was opened. Each start also draws a boot id. Both are
+ * - The start number counts how often the journal was opened. Each start also draws a boot id. Both are
  *   durable before {@link openNodeJournal} returns.
  * - The time when the directory was created shows later whether the directory is a copy ({@link NodeJournal.isCopy}).
  *
@@ -27,11 +27,11 @@ import type { ProcessStart } from "../gossiper/facts.ts";
 
 const FACT_RECORD = 1;
 const IDENTITY = "identity";
-const LIFE = "incarnation";
+const START_NUMBER = "incarnation";
 const BOOTS = "boots";
 const BIRTH = "birth";
 const OUTLIVED = "outlived";
-const OWN = new Set([IDENTITY, LIFE, BOOTS, BIRTH, OUTLIVED]);
+const OWN = new Set([IDENTITY, START_NUMBER, BOOTS, BIRTH, OUTLIVED]);
 const BOOT_BYTES = 8;
 const savedBoots = array(null, hex(BOOT_BYTES));
 /** How many boot ids the journal keeps, the newest ones. Each start of the node draws a new boot id. */
@@ -69,12 +69,12 @@ export async function openNodeJournal(options: NodeJournalOptions): Promise<Node
   );
   try {
     const identity = facts.get(IDENTITY) ?? options.random.bytes(16);
-    const life = decodeCount(facts.get(LIFE)) + 1;
+    const startNumber = decodeCount(facts.get(START_NUMBER)) + 1;
     const bootId = toHex(options.random.bytes(BOOT_BYTES));
     const boots = encodeBoots([bootId, ...decodeBoots(facts.get(BOOTS))]);
-    facts.set(IDENTITY, identity).set(LIFE, bytesOf(u64, life)).set(BOOTS, boots);
+    facts.set(IDENTITY, identity).set(START_NUMBER, bytesOf(u64, startNumber)).set(BOOTS, boots);
     const birth = journal.birthMs === null ? null : encodeUtf8(String(journal.birthMs));
-    if (life === 1 && birth !== null) facts.set(BIRTH, birth);
+    if (startNumber === 1 && birth !== null) facts.set(BIRTH, birth);
     // Append all values again. Then each is in two places, and damage in one place cannot destroy it.
     for (const fact of facts) journal.append(FACT_RECORD, encodeFact(fact));
     await journal.sync();
@@ -105,8 +105,8 @@ export class NodeJournal implements AsyncDisposable {
     this.identity = toHex(facts.get(IDENTITY)!);
   }
 
-  get life(): number {
-    return decodeCount(this.facts.get(LIFE));
+  get startNumber(): number {
+    return decodeCount(this.facts.get(START_NUMBER));
   }
 
   /** 8 random bytes, drawn when this process started, as hex. */
@@ -151,20 +151,20 @@ export class NodeJournal implements AsyncDisposable {
    * the journal lacks. Saves the `doubts` values, which mark the node's state as unreliable, and raises the start
    * number above the remembered one.
    */
-  async outlive({ life, bootId }: ProcessStart): Promise<void> {
+  async outlive({ startNumber, bootId }: ProcessStart): Promise<void> {
     // Include values that are not durable yet. Otherwise this call could undo an earlier call of `outlive`.
     const newest = new Map([...this.facts, ...this.#pending]);
-    const next = Math.max(decodeCount(newest.get(LIFE)), life + 1);
+    const next = Math.max(decodeCount(newest.get(START_NUMBER)), startNumber + 1);
     const [own, ...past] = decodeBoots(newest.get(BOOTS));
     const boots = encodeBoots([...new Set([own!, bootId, ...past])]);
-    const outlived: Fact = [OUTLIVED, bytesOf(u64, Math.max(decodeCount(newest.get(OUTLIVED)), life))];
-    const doubts = this.hasOutlived(life) ? [] : this.doubts;
-    await this.#set([...doubts, outlived, [LIFE, bytesOf(u64, next)], [BOOTS, boots]]);
+    const outlived: Fact = [OUTLIVED, bytesOf(u64, Math.max(decodeCount(newest.get(OUTLIVED)), startNumber))];
+    const doubts = this.hasOutlived(startNumber) ? [] : this.doubts;
+    await this.#set([...doubts, outlived, [START_NUMBER, bytesOf(u64, next)], [BOOTS, boots]]);
   }
 
   /** Whether {@link outlive} has saved a later start than this one. The doubts of that call cover this start, too. */
-  hasOutlived(life: number): boolean {
-    return life < decodeCount(this.facts.get(OUTLIVED));
+  hasOutlived(startNumber: number): boolean {
+    return startNumber < decodeCount(this.facts.get(OUTLIVED));
   }
 
   /** Whether this directory is a copy: its creation time differs from the one that was saved in the journal. */

@@ -16,14 +16,14 @@ Deno.test("node journal: after crashes, it still has the node's id and all entri
   const world = simulatedWorld(1);
   const first = await open(world);
   assertEquals(first.identity.length, 32);
-  assertEquals([first.life, first.get("ring")], [1, null]);
+  assertEquals([first.startNumber, first.get("ring")], [1, null]);
   await world.settle(first.set("ring", Uint8Array.of(1)));
   await world.settle(first.set("ring", Uint8Array.of(2, 3)));
-  for (let life = 2; life < 8; life++) {
-    if (life % 2) world.crash();
+  for (let startNumber = 2; startNumber < 8; startNumber++) {
+    if (startNumber % 2) world.crash();
     else world.kill();
     const node = await open(world);
-    assertEquals([node.identity, node.life], [first.identity, life]);
+    assertEquals([node.identity, node.startNumber], [first.identity, startNumber]);
     assertEquals(node.get("ring"), Uint8Array.of(2, 3));
   }
   const other = await open(simulatedWorld(2));
@@ -36,14 +36,14 @@ Deno.test("node journal: no two starts get the same number, even if a crash inte
     const seen: number[] = [];
     const live = async () => {
       const node = await openNodeJournal(world.place());
-      seen.push(node.life);
-      await node.set("x", Uint8Array.of(node.life));
+      seen.push(node.startNumber);
+      await node.set("x", Uint8Array.of(node.startNumber));
       await node.close();
     };
     world.crashAt(at);
-    for (let life = 0; life < 4; life++) {
+    for (let startNumber = 0; startNumber < 4; startNumber++) {
       await world.survives(live());
-      if (life === 2) world.crashAt(1 + at % 7);
+      if (startNumber === 2) world.crashAt(1 + at % 7);
     }
     await world.settle(live());
     assertEquals(seen, [...new Set(seen)], `crash at ${at}`);
@@ -54,7 +54,7 @@ Deno.test("node journal: no two starts get the same number, even if a crash inte
 const FIRST = "data/store/0000000001.log";
 
 /** The disk of a node that has started twice. The second start set the fact `ring` to 2 and was closed in order. */
-async function twoLives(): Promise<SimulatedWorld> {
+async function twoStarts(): Promise<SimulatedWorld> {
   const world = simulatedWorld(1);
   const first = await open(world);
   await world.settle(first.set("ring", Uint8Array.of(1)));
@@ -71,12 +71,12 @@ function openWith(world: SimulatedWorld, options: Partial<NodeJournalOptions>): 
 }
 
 Deno.test("FAULTS 41: after damage in one place, the journal still has the node's id, and records that entries may be lost", async () => {
-  const whole = await twoLives();
+  const whole = await twoStarts();
   const bytes = whole.disk.snapshot().get(FIRST)!;
   const { identity } = await open(whole);
   const doubts: readonly Fact[] = [["in-doubt", BYTES], ["ring", Uint8Array.of(0)]];
   for (let at = 64; at < bytes.length - 16; at++) {
-    const world = await twoLives();
+    const world = await twoStarts();
     world.disk.flipBit(FIRST, at);
     const node = await openWith(world, { doubts });
     assertEquals(node.identity, identity);
@@ -105,7 +105,7 @@ Deno.test("FAULTS 41: a journal that has lost the node's id or a vital entry doe
     assertEquals([error.code, world.disk.checksum()], ["corrupt", before]);
     world.kill();
     world.disk.restore(whole); // from a backup
-    assertEquals((await openWith(world, { vital })).life, 2);
+    assertEquals((await openWith(world, { vital })).startNumber, 2);
   }
 });
 
@@ -113,14 +113,14 @@ Deno.test("node journal: outlive() saves the id of a process start that the jour
   const world = simulatedWorld(1);
   const node = await openWith(world, { doubts: [["in-doubt", BYTES]] });
   const { bootId } = node;
-  await world.settle(node.outlive({ life: 7, bootId: "f".repeat(16) }));
-  assertEquals([node.life, node.get("in-doubt")], [8, BYTES]);
-  await world.settle(node.outlive({ life: 3, bootId: "e".repeat(16) }));
-  assertEquals([node.life, node.bootId], [8, bootId]);
+  await world.settle(node.outlive({ startNumber: 7, bootId: "f".repeat(16) }));
+  assertEquals([node.startNumber, node.get("in-doubt")], [8, BYTES]);
+  await world.settle(node.outlive({ startNumber: 3, bootId: "e".repeat(16) }));
+  assertEquals([node.startNumber, node.bootId], [8, bootId]);
   assertEquals(node.pastBootIds, ["e".repeat(16), "f".repeat(16)]);
   world.crash();
   const next = await open(world);
-  assertEquals([next.life, next.pastBootIds], [9, [bootId, ...node.pastBootIds]]);
+  assertEquals([next.startNumber, next.pastBootIds], [9, [bootId, ...node.pastBootIds]]);
   assert(next.bootId !== bootId);
 });
 
@@ -128,17 +128,20 @@ Deno.test("node journal: concurrent updates of the restart counter all take effe
   const world = simulatedWorld(1);
   const node = await open(world);
   const [a, b] = ["e".repeat(16), "f".repeat(16)];
-  const starts = [{ life: 7, bootId: a }, { life: 3, bootId: b }, { life: 3, bootId: b }];
+  const starts = [{ startNumber: 7, bootId: a }, { startNumber: 3, bootId: b }, {
+    startNumber: 3,
+    bootId: b,
+  }];
   await world.settle(Promise.all(starts.map((start) => node.outlive(start))));
-  assertEquals([node.life, node.pastBootIds], [8, [b, a]]);
+  assertEquals([node.startNumber, node.pastBootIds], [8, [b, a]]);
   world.crash();
-  assertEquals((await open(world)).life, 9);
+  assertEquals((await open(world)).startNumber, 9);
 });
 
 Deno.test("node journal: it remembers the ids of the last 199 process starts", async () => {
   const world = simulatedWorld(1);
   const seen: string[] = [];
-  for (let life = 0; life < 210; life++) {
+  for (let startNumber = 0; startNumber < 210; startNumber++) {
     const node = await open(world);
     assertEquals(node.pastBootIds, seen.slice(0, 199));
     seen.unshift(node.bootId);
@@ -296,5 +299,5 @@ Deno.test("node journal: the example in FORMAT.md is read as documented", async 
   journal.append(1, [bytes]);
   await world.settle(journal.close());
   const node = await open(world);
-  assertEquals([node.identity, node.life], ["00112233445566778899aabbccddeeff", 2]);
+  assertEquals([node.identity, node.startNumber], ["00112233445566778899aabbccddeeff", 2]);
 });

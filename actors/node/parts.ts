@@ -70,7 +70,7 @@ export function materialsOf(
     node,
     members,
     ...savedRounds(journal, state.ring),
-    save: (said) => journal.setAll(roundFacts(state.ring.clusterId, said)),
+    save: (report) => journal.setAll(roundFacts(state.ring.clusterId, report)),
     isJoining: () => state.ring.change?.joining === node,
     onForgotten() {
       env.log.error(OLDER_COPY, { announced: collection.announced });
@@ -180,9 +180,9 @@ function gossiperOf(materials: Materials): NodeParts["gossiper"] {
     addresses,
     heartbeat,
     core: cores.gossiper,
-    life: journal.life,
+    startNumber: journal.startNumber,
     silentMs: (member) => state.silentMs(member),
-    onLife: (member, seen) => {
+    onStart: (member, seen) => {
       if (member !== node && state.facts.isMember(member)) state.starts.onHeard(member, seen);
     },
     onForgotten: (known) => void onForgotten(materials, known),
@@ -263,14 +263,14 @@ export async function onForgotten(
   if (state.trust.knows(start)) return;
   // A member that runs on an older copy itself may report a start from before this node's last refill. This node must
   // not doubt its data again: two owners that both doubt their copies merge them, and deleted values come back.
-  if (!journal.hasOutlived(start.life)) {
+  if (!journal.hasOutlived(start.startNumber)) {
     collection.doubt();
-    env.log.error(OLDER_COPY, { life: journal.life, known: start.life });
+    env.log.error(OLDER_COPY, { life: journal.startNumber, known: start.startNumber });
     system.ref<ReplicaStoreProtocol>("replica_store").tell("loseAll", {});
   }
   try {
     await state.trust.onForgotten(start);
-    system.ref<GossiperProtocol>("gossiper").tell("outlive", { life: journal.life });
+    system.ref<GossiperProtocol>("gossiper").tell("outlive", { startNumber: journal.startNumber });
     for (const { id } of state.ring.members) state.dial(id);
   } catch (error) {
     // Members refuse this node until the save succeeds. Each refusal calls this function, which retries the save.

@@ -11,17 +11,17 @@ import { readWhole } from "../runtime/byte_reader.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import type { Facts } from "../gossiper/facts.ts";
 
-const savedAddress = struct({ life: u32, address: sentence });
+const savedAddress = struct({ startNumber: u32, address: sentence });
 
 export function loadAddress(journal: Pick<NodeJournal, "get">, node: NodeId): Announcement | null {
   const bytes = journal.get(factOf(node));
   const saved = bytes && readWhole(bytes, savedAddress.read);
-  return saved?.address ? { node, ...saved } : null;
+  return saved?.address ? { node, life: saved.startNumber, address: saved.address } : null;
 }
 
 /** Save a member's address, without waiting for the disk. If a crash loses it, the member announces it again. */
 export function saveAddress(journal: Pick<NodeJournal, "set">, { node, life, address }: Announcement): void {
-  journal.set(factOf(node), bytesOf(savedAddress, { life, address })).catch(() => {});
+  journal.set(factOf(node), bytesOf(savedAddress, { startNumber: life, address })).catch(() => {});
 }
 
 function factOf(node: NodeId): string {

@@ -43,16 +43,20 @@ export class Starts {
   }
 
   /** Saves the boot id and start number of a node that has connected. If the disk fails, they stay only in memory. */
-  async onIntroduced({ nodeId, life, bootId }: Introduction): Promise<void> {
+  async onIntroduced({ nodeId, startNumber, bootId }: Introduction): Promise<void> {
     const known = this.#of(nodeId);
-    if (known.length !== 1 || known[0]!.bootId !== bootId) await this.#remember(nodeId, [{ life, bootId }]);
+    if (known.length !== 1 || known[0]!.bootId !== bootId) {
+      await this.#remember(nodeId, [{ startNumber, bootId }]);
+    }
   }
 
   /** Save the start of a node's process, as reported by another member, unless a later start is known. */
-  onHeard(nodeId: NodeId, { life, bootId }: ProcessStart): void {
+  onHeard(nodeId: NodeId, { startNumber, bootId }: ProcessStart): void {
     const known = this.#of(nodeId);
-    const isNews = known.every((one) => one.life < life && one.bootId !== bootId);
-    if (isNews && known.length < MOST_STARTS) void this.#remember(nodeId, [...known, { life, bootId }]);
+    const isNews = known.every((one) => one.startNumber < startNumber && one.bootId !== bootId);
+    if (isNews && known.length < MOST_STARTS) {
+      void this.#remember(nodeId, [...known, { startNumber, bootId }]);
+    }
   }
 
   async #remember(nodeId: NodeId, starts: readonly ProcessStart[]): Promise<void> {

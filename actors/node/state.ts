@@ -87,8 +87,8 @@ export class NodeState {
       version,
       nodeId: journal.identity,
       bootId: journal.bootId,
-      get life() {
-        return journal.life;
+      get startNumber() {
+        return journal.startNumber;
       },
       get pastBootIds() {
         return journal.pastBootIds;
@@ -114,7 +114,7 @@ export class NodeState {
       isRemoved: (id) => current().removed.includes(id),
       isMember: (id) => current().members.some((member) => member.id === id),
     };
-    const own = (): Announcement => ({ node: this.facts.nodeId, life: this.facts.life, address });
+    const own = (): Announcement => ({ node: this.facts.nodeId, life: this.facts.startNumber, address });
     this.addresses = new Addresses({
       own,
       ring: current,
@@ -133,8 +133,8 @@ export class NodeState {
   };
 
   /** Record the address that a member has announced in its handshake. */
-  onIntroduced({ nodeId: node, life, address }: Pick<Facts, "nodeId" | "life" | "address">): void {
-    if (parseAddress(address) !== null) this.addresses.onIntroduced({ node, life, address });
+  onIntroduced({ nodeId: node, startNumber, address }: Facts): void {
+    if (parseAddress(address) !== null) this.addresses.onIntroduced({ node, life: startNumber, address });
   }
 
   /** Whether the member `node` has kept refusing this node as a `duplicate-id` for at least {@link DUPLICATE_MS}. */

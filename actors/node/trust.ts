@@ -17,7 +17,7 @@
 import type { Damage } from "../../storage/engine.ts";
 import { putId } from "../objects/layout.ts";
 import type { NodeId } from "../objects/ids.ts";
-import { type CollectionOptions, NO_EPOCHS, type Said } from "../replica_store/collection.ts";
+import { type CollectionOptions, NO_ROUNDS, type RoundsReport } from "../replica_store/collection.ts";
 import type { Ring } from "../ring_manager/ring.ts";
 import { array, bytesOf, u16 } from "../runtime/binary.ts";
 import { readWhole } from "../runtime/byte_reader.ts";
@@ -43,12 +43,12 @@ export const NO_TRUST: SavedTrust = {
   outdated: "all",
 };
 
-/** The names of the values in the journal; see `storage/FORMAT.md`. */
+/** The names of the values in the journal. They are on disk, so they never change; see `storage/FORMAT.md`. */
 const ABSTAINS = "abstains";
-const NOT_WHOLE = "not-whole";
+const INCOMPLETE = "not-whole";
 const UNSURE = "unsure";
 const OUTDATED = "suspects";
-const WAS_WHOLE = "was-whole";
+const WAS_COMPLETE = "was-whole";
 const COLLECTION = "collection";
 const NO = new Uint8Array(0);
 const YES = Uint8Array.of(1);
@@ -57,7 +57,7 @@ const MISSING = { nothing: NO, last: Uint8Array.of(2), any: YES } as const;
 const partitionList = array(null, u16);
 
 export function savedTrust(journal: Pick<NodeJournal, "get">): SavedTrust {
-  const [lost, outdated] = [journal.get(NOT_WHOLE) ?? NO, journal.get(OUTDATED) ?? NO];
+  const [lost, outdated] = [journal.get(INCOMPLETE) ?? NO, journal.get(OUTDATED) ?? NO];
   return {
     mayVote: !isSet(journal, ABSTAINS),
     missing: lost.length === 0 ? "nothing" : lost[0] === MISSING.last[0] ? "last" : "any",
@@ -73,7 +73,7 @@ function isSet(journal: Pick<NodeJournal, "get">, name: string): boolean {
 export function trustFacts({ mayVote, missing, knowsCollected, outdated }: Partial<SavedTrust>): Fact[] {
   const facts: Fact[] = [];
   if (mayVote !== undefined) facts.push([ABSTAINS, mayVote ? NO : YES]);
-  if (missing !== undefined) facts.push([NOT_WHOLE, MISSING[missing]]);
+  if (missing !== undefined) facts.push([INCOMPLETE, MISSING[missing]]);
   if (knowsCollected !== undefined) facts.push([UNSURE, knowsCollected ? NO : YES]);
   if (outdated === "all") facts.push([OUTDATED, YES]);
   else if (outdated !== undefined) facts.push([OUTDATED, bytesOf(partitionList, outdated)]);
@@ -82,34 +82,34 @@ export function trustFacts({ mayVote, missing, knowsCollected, outdated }: Parti
 
 /** Returns journal values for a backup. They mark it as possibly outdated, and say whether the node lacked writes. */
 export function backupFacts(journal: Pick<NodeJournal, "get">): Fact[] {
-  return [[WAS_WHOLE, savedTrust(journal).missing === "nothing" ? YES : NO], ...trustFacts(NO_TRUST)];
+  return [[WAS_COMPLETE, savedTrust(journal).missing === "nothing" ? YES : NO], ...trustFacts(NO_TRUST)];
 }
 
 /** Returns the journal values for a backup that is restored as a new cluster, in which no member has newer data. */
 export function newClusterFacts(journal: Pick<NodeJournal, "get">, clusterId: string): Fact[] {
-  const isWhole = isSet(journal, WAS_WHOLE);
+  const isComplete = isSet(journal, WAS_COMPLETE);
   return [
-    ...trustFacts({ mayVote: true, ...(isWhole && { missing: "nothing", outdated: [] }) }),
-    ...roundFacts(clusterId, { ...NO_EPOCHS, isSure: true }),
+    ...trustFacts({ mayVote: true, ...(isComplete && { missing: "nothing", outdated: [] }) }),
+    ...roundFacts(clusterId, { ...NO_ROUNDS, isSure: true }),
   ];
 }
 
-/** Returns the saved round numbers of tombstone collection. `trust` tells how far the node can rely on them. */
+/** Returns the saved round numbers of tombstone collection. `certainty` tells how far the node can rely on them. */
 export function savedRounds(
   journal: Pick<NodeJournal, "get">,
   { clusterId, members }: Ring,
-): Pick<CollectionOptions, "known" | "trust"> {
+): Pick<CollectionOptions, "known" | "certainty"> {
   const { knowsCollected } = savedTrust(journal);
   const bytes = journal.get(COLLECTION);
   if (bytes === null || toHex(bytes.subarray(0, 16)) !== clusterId) {
     const isNew = members.length > 1;
-    return { known: NO_EPOCHS, trust: !knowsCollected ? "doubted" : isNew ? "new" : "sure" };
+    return { known: NO_ROUNDS, certainty: !knowsCollected ? "doubted" : isNew ? "new" : "sure" };
   }
   const known = { announced: u64At(bytes, 16), closed: u64At(bytes, 24), sealed: u64At(bytes, 32) };
-  return { known, trust: knowsCollected ? "sure" : "doubted" };
+  return { known, certainty: knowsCollected ? "sure" : "doubted" };
 }
 
-export function roundFacts(clusterId: string, { announced, closed, sealed, isSure }: Said): Fact[] {
+export function roundFacts(clusterId: string, { announced, closed, sealed, isSure }: RoundsReport): Fact[] {
   const bytes = new Uint8Array(40);
   putId(bytes, 0, clusterId);
   putU64(bytes, putU64(bytes, putU64(bytes, 16, announced), closed), sealed);
@@ -119,13 +119,13 @@ export function roundFacts(clusterId: string, { announced, closed, sealed, isSur
 export interface StoreFacts {
   /** Whether something in the store is damaged, or was cut off by a crash. */
   readonly isDamaged: boolean;
-  readonly wasNotWhole: boolean;
+  readonly wasIncomplete: boolean;
   readonly hadStore: boolean;
   readonly isTheSame: boolean;
 }
 
-export function mayHaveLost({ isDamaged, wasNotWhole, hadStore, isTheSame }: StoreFacts): boolean {
-  return isDamaged || wasNotWhole || (hadStore && !isTheSame);
+export function mayHaveLost({ isDamaged, wasIncomplete, hadStore, isTheSame }: StoreFacts): boolean {
+  return isDamaged || wasIncomplete || (hadStore && !isTheSame);
 }
 
 export interface OpenedStore extends Pick<StoreFacts, "hadStore" | "isTheSame"> {
@@ -142,8 +142,8 @@ export function trustInStore(
   // A truncated record at the end of the log counts as damage too. It may be an unacknowledged write, but it may also
   // be an acknowledged write that was damaged. So the node fetches missing writes from the other owners.
   const isDamaged = damage.some(({ kind }) => kind !== "rebuilt");
-  const wasNotWhole = saved.missing !== "nothing";
-  const isLossy = core.mayHaveLost({ isDamaged, wasNotWhole, hadStore, isTheSame });
+  const wasIncomplete = saved.missing !== "nothing";
+  const isLossy = core.mayHaveLost({ isDamaged, wasIncomplete, hadStore, isTheSame });
   const isCorrupt = damage.some(({ kind }) => kind === "corrupt") || hadStore && !isTheSame;
   const known = new Set(isCorrupt || saved.outdated === "all" ? partitions : saved.outdated);
   return {
@@ -191,14 +191,14 @@ export class Trust {
   }
 
   /** Whether the journal lists this earlier run of the node, or is about to. A run is identified by its boot id. */
-  knows({ life, bootId }: ProcessStart): boolean {
+  knows({ startNumber, bootId }: ProcessStart): boolean {
     if (this.#learning.has(bootId)) return true;
-    return this.journal.pastBootIds.includes(bootId) && this.journal.life > life;
+    return this.journal.pastBootIds.includes(bootId) && this.journal.startNumber > startNumber;
   }
 
   /** Called when a member remembers a start of this node that the journal lacks: the data directory is an old copy. */
   async onForgotten(start: ProcessStart): Promise<void> {
-    if (!this.journal.hasOutlived(start.life)) this.#isOlderCopy = true;
+    if (!this.journal.hasOutlived(start.startNumber)) this.#isOlderCopy = true;
     this.#learning.add(start.bootId);
     await this.journal.outlive(start).finally(() => this.#learning.delete(start.bootId));
   }

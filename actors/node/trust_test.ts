@@ -28,20 +28,23 @@ Deno.test("trust: when one field is saved, the other fields keep their saved val
 Deno.test("trust: if a store is damaged or was replaced, its data counts as incomplete or outdated", () => {
   const damage = (kind: Damage["kind"]): Damage => ({ kind, path: "", offset: 0, detail: "" });
   const store = { damage: [], partitions: [1, 2, 3], hadStore: true, isTheSame: true };
-  const judge = (found: Partial<typeof store> | { damage: Damage[] }, saved: Partial<SavedTrust> = {}) => {
+  const trustAfter = (
+    found: Partial<typeof store> | { damage: Damage[] },
+    saved: Partial<SavedTrust> = {},
+  ) => {
     const { missing, outdated } = trustInStore({ ...ALL_WELL, ...saved }, { ...store, ...found });
     return [missing, outdated];
   };
-  assertEquals(judge({}), ["nothing", []]);
-  assertEquals(judge({ damage: [damage("rebuilt")] }), ["nothing", []]);
-  assertEquals(judge({ damage: [damage("torn-tail")] }), ["last", []]);
-  assertEquals(judge({ damage: [damage("corrupt")] }), ["any", [1, 2, 3]]);
-  assertEquals(judge({ hadStore: false, isTheSame: false }), ["nothing", []], "the first start");
-  assertEquals(judge({ isTheSame: false, partitions: [] }), ["any", []], "the store was wiped");
-  assertEquals(judge({}, { missing: "last" }), ["last", []]);
-  assertEquals(judge({ damage: [damage("torn-tail")] }, { missing: "any" }), ["any", []]);
-  assertEquals(judge({}, { outdated: [2, 9] }), ["nothing", [2]], "the store no longer has partition 9");
-  assertEquals(judge({}, { outdated: "all" }), ["nothing", [1, 2, 3]]);
+  assertEquals(trustAfter({}), ["nothing", []]);
+  assertEquals(trustAfter({ damage: [damage("rebuilt")] }), ["nothing", []]);
+  assertEquals(trustAfter({ damage: [damage("torn-tail")] }), ["last", []]);
+  assertEquals(trustAfter({ damage: [damage("corrupt")] }), ["any", [1, 2, 3]]);
+  assertEquals(trustAfter({ hadStore: false, isTheSame: false }), ["nothing", []], "the first start");
+  assertEquals(trustAfter({ isTheSame: false, partitions: [] }), ["any", []], "the store was wiped");
+  assertEquals(trustAfter({}, { missing: "last" }), ["last", []]);
+  assertEquals(trustAfter({ damage: [damage("torn-tail")] }, { missing: "any" }), ["any", []]);
+  assertEquals(trustAfter({}, { outdated: [2, 9] }), ["nothing", [2]], "the store no longer has partition 9");
+  assertEquals(trustAfter({}, { outdated: "all" }), ["nothing", [1, 2, 3]]);
 });
 
 Deno.test("a node stops voting on ring changes if another member remembers a start of this node that the node's journal lacks", async () => {
@@ -50,10 +53,10 @@ Deno.test("a node stops voting on ring changes if another member remembers a sta
   const journal = await world.settle(openNodeJournal(options));
   const ring = { members: [{ id: journal.identity }] } as unknown as Ring;
   const trust = new Trust(journal, () => ring, options.log);
-  const start = { life: 7, bootId: "f".repeat(16) };
+  const start = { startNumber: 7, bootId: "f".repeat(16) };
   assertEquals([trust.knows(start), trust.mayVote, trust.isConfirmed], [false, true, true]);
   const saved = trust.onForgotten(start);
   assertEquals([trust.knows(start), trust.mayVote], [true, false]);
   await world.settle(saved);
-  assertEquals([trust.knows(start), trust.knows({ ...start, life: 9 })], [true, false]);
+  assertEquals([trust.knows(start), trust.knows({ ...start, startNumber: 9 })], [true, false]);
 });

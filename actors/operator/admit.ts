@@ -58,7 +58,7 @@ async function letIn(self: Operator, candidate: Candidate): Promise<AdmitOutcome
     return differs({ ...ring, conflicts }, candidate) ?? wishFor(self, ring, change, mayBeEmpty);
   });
   const agreed = await agree(self, isDone, wish, () => mayBeEmpty = false);
-  return agreed.ok ? { ok: true, ring: encodeRing(agreed.ring), collection: collection.said() } : agreed;
+  return agreed.ok ? { ok: true, ring: encodeRing(agreed.ring), collection: collection.report() } : agreed;
 }
 
 /** Why a candidate can never be a member of this cluster; null if it can. */

@@ -36,7 +36,7 @@ const CLUSTER_FAILURES = ["quorum-unmet", "timeout", "unavailable", "overloaded"
 
 export class Health {
   readonly #memory = new Memory();
-  /** The request counters at the last two health checks. Health is judged by the requests since the older check. */
+  /** The request counters at the last two health checks. Health depends on the requests since the older check. */
   #counts: readonly [Counts, Counts] = [NO_REQUESTS, NO_REQUESTS];
   #failingSince: number | null = null;
 
@@ -56,7 +56,10 @@ export class Health {
     const [runtime, process] = [options.runtime(), options.process()];
     const seen = { current, store, hints, coordinator, news, links, runtime, process };
     const facts = this.#factsOf(seen, await this.#incomplete(seen));
-    return { ...seen, verdict: this.#memory.judge(findProblems(facts), context.environment.clock.now()) };
+    return {
+      ...seen,
+      verdict: this.#memory.verdictFor(findProblems(facts), context.environment.clock.now()),
+    };
   }
 
   async watch(): Promise<void> {

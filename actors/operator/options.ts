@@ -20,7 +20,7 @@ export interface OperatorOptions {
   readonly node: NodeId;
   readonly version: string;
   readonly conflicts: ConflictPolicy;
-  readonly collection: Pick<Collection, "said" | "learnFrom">;
+  readonly collection: Pick<Collection, "report" | "learnFrom">;
   readonly quorum: Facts["quorum"];
   readonly member: Member;
   readonly directory: string;

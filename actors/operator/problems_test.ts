@@ -82,9 +82,9 @@ Deno.test("verdict: it shows how long a problem has lasted, and ignores problems
   const down = findProblems({ ...WELL, reach: new Map([[MEMBERS[2]!.id, "down"]]) });
   const cut = findProblems({ ...WELL, reach: new Map([[MEMBERS[2]!.id, "unreachable"]]) });
   const ages = (found: typeof down, nowMs: number) =>
-    memory.judge(found, nowMs).problems.map(({ forMs }) => forMs);
+    memory.verdictFor(found, nowMs).problems.map(({ forMs }) => forMs);
   assertEquals([ages(down, 1_000), ages(down, 61_000)], [[0], [60_000]]);
-  assertEquals(memory.judge([], 62_000), { severity: "healthy", problems: [] });
+  assertEquals(memory.verdictFor([], 62_000), { severity: "healthy", problems: [] });
   assertEquals(ages(down, 63_000), [0]);
   assertEquals([ages(cut, 70_000), ages(cut, 74_000), ages(cut, 76_000)], [[], [], [6_000]]);
 });

@@ -11,7 +11,7 @@ import type { Liveness } from "../gossiper/rumour.ts";
 import type { ReplicaStoreStatus } from "../replica_store/protocol.ts";
 import type { NodeId } from "../objects/ids.ts";
 import type { PartitionHealth, RepairStatus } from "../repair/anti_entropy.ts";
-import type { Said } from "../replica_store/collection.ts";
+import type { RoundsReport } from "../replica_store/collection.ts";
 import type { CollectionStatus } from "../repair/collection_core.ts";
 import type { ItemsRequest, Listed, ListedItems, ListRequest } from "../listing/protocol.ts";
 import type { HintStoreStatus } from "../handoff/protocol.ts";
@@ -189,7 +189,7 @@ export type MovesView = {
 
 /** Answer to `admit`: the encoded new ring, and the cluster's progress in tombstone garbage collection. */
 export type AdmitOutcome =
-  | { readonly ok: true; readonly ring: Uint8Array; readonly collection: Said }
+  | { readonly ok: true; readonly ring: Uint8Array; readonly collection: RoundsReport }
   | Refusal;
 
 /** The questions and commands that the operator accepts from people, tools and other nodes. */

@@ -52,7 +52,7 @@ export type Finding = Omit<Problem, "forMs"> & { readonly graceMs?: number };
 export class Memory {
   readonly #since = new Map<string, number>();
 
-  judge(found: readonly Finding[], nowMs: number): Verdict {
+  verdictFor(found: readonly Finding[], nowMs: number): Verdict {
     const keys = new Set(found.map(keyOf));
     for (const key of this.#since.keys()) if (!keys.has(key)) this.#since.delete(key);
     const problems = found.flatMap((finding): Problem[] => {

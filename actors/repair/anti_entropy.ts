@@ -124,7 +124,7 @@ class AntiEntropy {
     let unknown = 0;
     let oldestAt = Infinity;
     for (const pairs of shared) {
-      const at = this.#wholeAt(pairs);
+      const at = this.#comparedWithAllAt(pairs);
       if (at === -Infinity) unknown++;
       else oldestAt = Math.min(oldestAt, at);
     }
@@ -137,13 +137,13 @@ class AntiEntropy {
   partitions(): PartitionHealth[] {
     const now = this.context.environment.clock.now();
     return this.#pairs().map((pairs) => {
-      const at = this.#wholeAt(pairs);
+      const at = this.#comparedWithAllAt(pairs);
       return { partition: pairs[0]!.partition, wholeMs: at === -Infinity ? null : Math.round(now - at) };
     });
   }
 
   /** When a partition was last compared successfully with all other owners; `-Infinity`: not yet. */
-  #wholeAt(pairs: readonly Pair[]): number {
+  #comparedWithAllAt(pairs: readonly Pair[]): number {
     let at = Infinity;
     for (const { name } of pairs) at = Math.min(at, this.#comparedAt.get(name) ?? -Infinity);
     return at;

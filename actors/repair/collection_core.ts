@@ -1,15 +1,15 @@
-/** Messages and pure decisions of tombstone collection (`collector.ts`). Here, `epoch` is a round's number. */
+/** Messages and pure decisions of tombstone collection (`collector.ts`). */
 
 import type { NodeId } from "../objects/ids.ts";
-import type { Said } from "../replica_store/collection.ts";
+import type { RoundsReport } from "../replica_store/collection.ts";
 import type { Hashes, RemovableKey } from "../replica_store/removal_protocol.ts";
 import type { Ring } from "../ring_manager/ring.ts";
 import { equalBytes } from "../runtime/bytes.ts";
 import { flag, integer, type ProtocolOf, record, type Shaped, text } from "../runtime/shape.ts";
 import { LIMITS } from "../runtime/limits.ts";
 
-/** A random id of a member's store. It changes at every start and after every loss of data. */
-const life = text(64);
+/** A random id of a member's store. It changes at every start and loss of data. Its name on the wire is `life`. */
+const runId = text(64);
 
 /** A member's report at the start of a round of tombstone collection. `ring` is the epoch of its ring. */
 const report = record({
@@ -17,20 +17,23 @@ const report = record({
   /** Whether the member can collect tombstones: it knows the latest ring and collection round, and lacks no data. */
   isWell: flag,
   announced: integer(0),
-  life,
+  life: runId,
   listed: integer(0),
 });
 export type Report = Shaped<typeof report>;
 
 /**
  * A request to take one step of tombstone collection. A member refuses it if its ring has changed since the collection
- * began, or if its store has restarted or lost data (`life` differs).
+ * began, or if its store has restarted or lost data. On the wire, the round's number is called `epoch`.
  */
-const step = { body: record({ epoch: integer(1), ring: integer(1), life }), reply: record({ ok: flag }) };
+const step = {
+  body: record({ epoch: integer(1), ring: integer(1), life: runId }),
+  reply: record({ ok: flag }),
+};
 export type Step = Shaped<typeof step.body>;
 
 /** The part of the node's status report about tombstone collection. */
-export type CollectionStatus = Said & {
+export type CollectionStatus = RoundsReport & {
   /** The member that leads the rounds of tombstone collection; null during a membership change. */
   readonly leader: NodeId | null;
   /** For people: what the tombstone collection is doing, or why its last round ended. */
@@ -41,7 +44,7 @@ export type CollectionStatus = Said & {
 
 export const COLLECTOR_MESSAGES = {
   list: { body: record({ ring: integer(1) }), reply: report },
-  /** Starts tombstone collection round `epoch`. The node tags all objects that it reads or creates with this number. */
+  /** Starts a round of tombstone collection. The node tags all objects that it reads or creates with its number. */
   announce: step,
   /** From now on, let the hint store refuse objects from before this round of tombstone collection. */
   close: step,
@@ -63,7 +66,7 @@ export function leaderOf(ring: Ring): NodeId | null {
 }
 
 /** The number of the next round of tombstone collection: higher than every round number in the members' reports. */
-export function nextEpoch(reports: Iterable<Report>): number {
+export function nextRound(reports: Iterable<Report>): number {
   return 1 + Math.max(0, ...Array.from(reports, ({ announced }) => announced));
 }
 

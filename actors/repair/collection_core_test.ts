@@ -2,7 +2,7 @@ import type { Hashes } from "../replica_store/removal_protocol.ts";
 import { createRing, type Ring } from "../ring_manager/ring.ts";
 import { LIMITS } from "../runtime/limits.ts";
 import { assert, assertEquals } from "../runtime/testing/assert.ts";
-import { COLLECTOR_CORE, leaderOf, nextEpoch, type Report } from "./collection_core.ts";
+import { COLLECTOR_CORE, leaderOf, nextRound, type Report } from "./collection_core.ts";
 
 const { waitedFor, agreed, waitMs } = COLLECTOR_CORE;
 
@@ -36,7 +36,7 @@ Deno.test("tombstone collection: it waits for members that do not answer, have a
 
 Deno.test("tombstone collection: a new round of collection gets a higher number than all earlier ones", () => {
   const later = { ...WELL, announced: 7 };
-  assertEquals([nextEpoch([]), nextEpoch([WELL, later, WELL]), nextEpoch([later, WELL])], [1, 8, 8]);
+  assertEquals([nextRound([]), nextRound([WELL, later, WELL]), nextRound([later, WELL])], [1, 8, 8]);
 });
 
 Deno.test("tombstone collection: a tombstone is removed only if all owners of its key report the same hash", () => {

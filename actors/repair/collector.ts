@@ -51,7 +51,7 @@ import {
   type COLLECTOR_CORE,
   type CollectorProtocol,
   leaderOf,
-  nextEpoch,
+  nextRound,
   type Report,
   type Step,
 } from "./collection_core.ts";
@@ -104,7 +104,7 @@ class Collector {
 
   describe(): CollectionStatus {
     const { collection, ring } = this.options;
-    return { ...collection.said(), leader: leaderOf(ring()), says: this.#says, waitedFor: this.#waitedFor };
+    return { ...collection.report(), leader: leaderOf(ring()), says: this.#says, waitedFor: this.#waitedFor };
   }
 
   async lead(): Promise<void> {
@@ -132,8 +132,12 @@ class Collector {
     if (this.#waitedFor.length > 0) throw new Ended("waiting for members that are down or incomplete");
     const count = [...reports.values()].reduce((sum, { listed }) => sum + listed, 0);
     if (count === 0) return "there is nothing to collect";
-    const epoch = nextEpoch(reports.values());
-    const stepOf = (id: NodeId): Step => ({ epoch, ring: ring.epoch, life: reports.get(id)?.life ?? "" });
+    const round = nextRound(reports.values());
+    const stepOf = (id: NodeId): Step => ({
+      epoch: round,
+      ring: ring.epoch,
+      life: reports.get(id)?.life ?? "",
+    });
     /** Makes all members take the next step. Ends the round if a member cannot take it. */
     const takeAll = async (kind: "announce" | "close" | "seal") => {
       const answers = await this.#ofAll(ring, kind, stepOf, ASK);
@@ -152,7 +156,7 @@ class Collector {
     await takeAll("seal");
     const collected = await this.#ofAll(ring, "collect", stepOf, LONG);
     const removed = [...collected.values()].reduce((sum, one) => sum + one.removed, 0);
-    this.context.log.info("tombstones and long histories were collected", { epoch, copies: removed });
+    this.context.log.info("tombstones and long histories were collected", { epoch: round, copies: removed });
     return `tombstones and long histories of ${removed} copies were collected`;
   }
 
@@ -176,7 +180,7 @@ class Collector {
     const { collection, ring: ringOf } = this.options;
     const ring = ringOf();
     const store = storeOf(this.context, null);
-    const { life, isWell } = await store.ask("life", {}, ASK);
+    const { runId, isWell } = await store.ask("describeRun", {}, ASK);
     const canTakePart = isWell && ring.change === null && ring.epoch === asked;
     this.#listed = new Map();
     let listed = 0;
@@ -187,7 +191,7 @@ class Collector {
       listed += agreed.length;
     }
     const { announced, isSure } = collection;
-    return { ring: ring.epoch, isWell: canTakePart && isSure, announced, life, listed };
+    return { ring: ring.epoch, isWell: canTakePart && isSure, announced, life: runId, listed };
   }
 
   async #agreed(ring: Ring, partition: number, keys: readonly Uint8Array[]): Promise<RemovableKey[]> {
@@ -205,13 +209,13 @@ class Collector {
   }
 
   async #isSame(step: Step): Promise<boolean> {
-    const { life, isWell } = await storeOf(this.context, null).ask("life", {}, ASK);
-    return isWell && life === step.life && this.options.ring().epoch === step.ring;
+    const { runId, isWell } = await storeOf(this.context, null).ask("describeRun", {}, ASK);
+    return isWell && runId === step.life && this.options.ring().epoch === step.ring;
   }
 
-  async close(epoch: number): Promise<boolean> {
+  async close(round: number): Promise<boolean> {
     const hints = this.context.ref<HintStoreProtocol>("hint_store");
-    return (await hints.ask("close", { epoch }, ASK)).isClosed;
+    return (await hints.ask("close", { round }, ASK)).isClosed;
   }
 
   async collect(step: Step): Promise<{ removed: number }> {

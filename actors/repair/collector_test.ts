@@ -5,7 +5,7 @@
  */
 
 import type { HintStoreProtocol } from "../handoff/protocol.ts";
-import { Collection, NO_EPOCHS } from "../replica_store/collection.ts";
+import { Collection, NO_ROUNDS } from "../replica_store/collection.ts";
 import type { NodeId } from "../objects/ids.ts";
 import type { RemovalProtocol } from "../replica_store/removal_protocol.ts";
 import { createRing, type Ring } from "../ring_manager/ring.ts";
@@ -30,14 +30,14 @@ const WAIT_MS = 10_000;
 const LOOK_MS = 5_000;
 
 /** The messages that a collector sends to the replica store. */
-type StoreProtocol = Pick<RemovalProtocol, "life" | "listRemovable" | "hashes" | "remove">;
+type StoreProtocol = Pick<RemovalProtocol, "describeRun" | "listRemovable" | "hashes" | "remove">;
 
 /** The state of a member, as its other actors report it to the collector. */
 class Member {
   /** The partitions in which the member holds the tombstone. */
   readonly held = new Set([0, 1]);
   /** How often the member's store has started. */
-  life = 1;
+  runId = 1;
   isWell = true;
   hasOldHints = false;
   /** Whether the member's store crashes when it is asked about its state. */
@@ -47,7 +47,7 @@ class Member {
 
   constructor(node: NodeId) {
     const save = () => Promise.resolve();
-    this.collection = new Collection({ node, known: NO_EPOCHS, trust: "sure", members: () => IDS, save });
+    this.collection = new Collection({ node, known: NO_ROUNDS, certainty: "sure", members: () => IDS, save });
   }
 
   /** Asks the member's collector. */
@@ -87,9 +87,9 @@ async function begin(
     const store: ActorSpec<StoreProtocol> = {
       name: "replica_store",
       start: () => ({
-        life() {
+        describeRun() {
           if (member.isCrashing) throw new Error("the test says so");
-          return { life: `${member.life}`, isWell: member.isWell };
+          return { runId: `${member.runId}`, isWell: member.isWell };
         },
         listRemovable: () =>
           node === SECOND ? [...held].map((partition) => ({ partition, keys: [KEY] })) : [],
@@ -103,7 +103,7 @@ async function begin(
     const hints: ActorSpec<Pick<HintStoreProtocol, "close">> = {
       name: "hint_store",
       start: () => ({
-        close: async ({ epoch }) => ({ isClosed: !member.hasOldHints && await collection.close(epoch) }),
+        close: async ({ round }) => ({ isClosed: !member.hasOldHints && await collection.close(round) }),
       }),
     };
     member.system = new ActorSystem({ node, environment, transport });
@@ -170,7 +170,7 @@ Deno.test("tombstone collector: no tombstone is removed while a member keeps old
 Deno.test("tombstone collector: no tombstone is removed if a store restarts during the collection, even in its last step", async () => {
   for (const [node, kind] of [[LAST, "hashes"], [SECOND, "collect"]]) {
     const { pass, stop } = await begin((envelope, to) => {
-      if (envelope.to.node === node && envelope.kind === kind) to.life++;
+      if (envelope.to.node === node && envelope.kind === kind) to.runId++;
     });
     assertEquals(await pass(), 6, kind);
     await stop();

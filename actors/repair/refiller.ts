@@ -81,13 +81,13 @@ interface Source {
   /** The epoch of the owner's ring; -1 if the owner does not answer. */
   readonly epoch: number;
   /** The id that the owner's store had before this node looked at the data of any owner. */
-  readonly life?: string | undefined;
+  readonly runId?: string | undefined;
   /** The partitions in which the owner has the same data as this node. */
   readonly same: ReadonlySet<number>;
 }
 
-/** Whether a store has neither restarted nor lost data between two reports of its random id (`life`). */
-function hasKeptAll(before: Source["life"], after: Source["life"]): boolean {
+/** Whether a store has neither restarted nor lost data between two reports of its `runId`. */
+function hasKeptAll(before: Source["runId"], after: Source["runId"]): boolean {
   return before === after;
 }
 
@@ -129,9 +129,9 @@ class Refill {
     return storeOf(this.context, owner).ask("progress", {}, ASK).catch(() => null);
   }
 
-  async #hasKeptAll(owner: NodeId, { life }: Pick<Source, "life">): Promise<boolean> {
+  async #hasKeptAll(owner: NodeId, runId: Source["runId"]): Promise<boolean> {
     const progress = await this.#progressOf(owner);
-    return progress !== null && this.options.core.hasKeptAll(life, progress.life);
+    return progress !== null && this.options.core.hasKeptAll(runId, progress.life);
   }
 
   /** Asks another owner in which partitions it has the same data as this node. */
@@ -144,9 +144,9 @@ class Refill {
     if (progress === null) return SILENT;
     const partitions = losses.map(({ partition }) => partition);
     const { roots } = await rootsOf(this.context, owner, { epoch, partitions });
-    if (!await this.#hasKeptAll(owner, progress)) return SILENT;
+    if (!await this.#hasKeptAll(owner, progress.life)) return SILENT;
     const same = new Set(partitions.filter((_, at) => isEqual(roots[at]!)));
-    return { epoch: progress.epoch, life: progress.life, same };
+    return { epoch: progress.epoch, runId: progress.life, same };
   }
 
   /** Fetches everything that an owner has in a partition. Returns false if data is still missing. */
@@ -156,7 +156,7 @@ class Refill {
     if (source.same.has(partition)) return true;
     // Compare again, because this node may just have fetched the same data from another owner.
     const roots = (await rootsOf(this.context, owner, { epoch, partitions: [partition] })).roots[0]!;
-    if (isEqual(roots)) return await this.#hasKeptAll(owner, source);
+    if (isEqual(roots)) return await this.#hasKeptAll(owner, source.runId);
     const { core, budget } = this.options;
     const { isThrough, bytes } = await core.exchange({
       placement: { partition, epoch },
@@ -167,7 +167,7 @@ class Refill {
     this.fetchedBytes += bytes;
     // The fetch succeeds even if it skipped records that are damaged at the other owner. Otherwise two owners with one
     // damaged record each could never finish fetching from each other.
-    return isThrough && await this.#hasKeptAll(owner, source);
+    return isThrough && await this.#hasKeptAll(owner, source.runId);
   }
 }
 

@@ -21,14 +21,14 @@ import type { NodeId } from "../objects/ids.ts";
  * node took one step. `announced`: it tags outgoing objects with this number. `closed`: its hint store refuses objects
  * with a lower number. `sealed`: its replica store refuses them, too.
  */
-export type Epochs = {
+export type Rounds = {
   readonly announced: number;
   readonly closed: number;
   readonly sealed: number;
 };
 
 /** What a member reports about its rounds of tombstone collection, in every gossip message. */
-export interface Said extends Epochs {
+export interface RoundsReport extends Rounds {
   /** Whether these round numbers are up to date. False just after a join, or after a start from an old backup. */
   readonly isSure: boolean;
 }
@@ -37,21 +37,21 @@ export interface Said extends Epochs {
  * Whether a node is sure to know the latest tombstone collection round. It is not sure if it has just joined (`new`),
  * or if it may have been started from an old backup (`doubted`).
  */
-export type Trust = "sure" | "new" | "doubted";
+export type Certainty = "sure" | "new" | "doubted";
 
 export interface CollectionOptions {
   readonly node: NodeId;
-  readonly known: Epochs;
-  readonly trust: Trust;
+  readonly known: Rounds;
+  readonly certainty: Certainty;
   readonly members: () => readonly NodeId[];
-  readonly save: (said: Said) => Promise<void>;
+  readonly save: (report: RoundsReport) => Promise<void>;
   readonly isJoining?: () => boolean;
   /** Called when this node has forgotten a round in which it took part: its directory is an older copy. */
   readonly onForgotten?: () => void;
 }
 
 /** The progress of a cluster that has never collected a tombstone. */
-export const NO_EPOCHS: Epochs = { announced: 0, closed: 0, sealed: 0 };
+export const NO_ROUNDS: Rounds = { announced: 0, closed: 0, sealed: 0 };
 
 /**
  * Whether an incoming object is too old to accept, because it could bring back a deleted value. `stamp` is the
@@ -62,55 +62,55 @@ export function isStale(stamp: number, sealed: number): boolean {
 }
 
 export class Collection {
-  #epochs: Epochs;
-  #trust: Trust;
+  #rounds: Rounds;
+  #certainty: Certainty;
   /** Maps each other member to its last report. Used only while this node may have missed rounds of collection. */
-  readonly #heard = new Map<NodeId, Said>();
+  readonly #heard = new Map<NodeId, RoundsReport>();
 
   constructor(readonly options: CollectionOptions) {
-    this.#epochs = options.known;
-    this.#trust = options.trust;
+    this.#rounds = options.known;
+    this.#certainty = options.certainty;
   }
 
   get announced(): number {
-    return this.#epochs.announced;
+    return this.#rounds.announced;
   }
 
   get closed(): number {
-    return this.#epochs.closed;
+    return this.#rounds.closed;
   }
 
   get sealed(): number {
-    return this.#epochs.sealed;
+    return this.#rounds.sealed;
   }
 
   /** Whether this node's round numbers of tombstone collection are surely up to date. True if it is the only member. */
   get isSure(): boolean {
-    return this.#trust === "sure" || this.options.members().every((id) => id === this.options.node);
+    return this.#certainty === "sure" || this.options.members().every((id) => id === this.options.node);
   }
 
   /** Whether this node may accept objects from other nodes. False while it may be running on an old backup. */
   get mayTake(): boolean {
-    return this.#trust === "new" || this.isSure;
+    return this.#certainty === "new" || this.isSure;
   }
 
-  said(): Said {
-    return { ...this.#epochs, isSure: this.isSure };
+  report(): RoundsReport {
+    return { ...this.#rounds, isSure: this.isSure };
   }
 
-  /** Starts tombstone collection round `epoch`. False if it is not new, or if this node may have missed rounds. */
-  announce(epoch: number): Promise<boolean> {
-    return this.#advance(this.isSure && epoch > this.announced, { announced: epoch });
+  /** Starts a round of tombstone collection. False if it is not new, or if this node may have missed rounds. */
+  announce(round: number): Promise<boolean> {
+    return this.#advance(this.isSure && round > this.announced, { announced: round });
   }
 
   /** Closes a round of tombstone collection: from now on, the hint store refuses hints from earlier rounds. */
-  close(epoch: number): Promise<boolean> {
-    return this.#advance(this.isSure && epoch === this.announced, { closed: epoch });
+  close(round: number): Promise<boolean> {
+    return this.#advance(this.isSure && round === this.announced, { closed: round });
   }
 
   /** Seals a round of tombstone collection: from now on, the replica store refuses objects from earlier rounds. */
-  seal(epoch: number): Promise<boolean> {
-    return this.#advance(this.isSure && epoch === this.closed, { sealed: epoch });
+  seal(round: number): Promise<boolean> {
+    return this.#advance(this.isSure && round === this.closed, { sealed: round });
   }
 
   /**
@@ -124,34 +124,34 @@ export class Collection {
    * A joining node is an exception. A member may crash after it has admitted the node, and before it has saved the new
    * ring. Until the members learn of the new ring, they finish rounds without the joining node (seed 9501037).
    */
-  hear(from: NodeId, said: Said): void {
-    if (this.#trust !== "sure") this.#learn(from, said);
-    else if (said.sealed > this.announced && !this.options.isJoining?.()) {
+  hear(from: NodeId, report: RoundsReport): void {
+    if (this.#certainty !== "sure") this.#learn(from, report);
+    else if (report.sealed > this.announced && !this.options.isJoining?.()) {
       // Keep the old stamp until the next report, so that the store can mark its copies first.
       this.doubt();
       return this.options.onForgotten?.();
     }
-    const { closed, sealed } = said;
+    const { closed, sealed } = report;
     if (closed <= this.announced && sealed <= this.sealed) return;
     this.#adopt({ announced: Math.max(closed, sealed), closed: sealed, sealed });
   }
 
   /** Copies the progress of tombstone collection from the member that has admitted this node to the cluster. */
-  learnFrom(said: Said): void {
-    if (this.#trust === "sure" || !said.isSure) return;
-    this.#becomeSure([said]);
+  learnFrom(report: RoundsReport): void {
+    if (this.#certainty === "sure" || !report.isSure) return;
+    this.#becomeSure([report]);
   }
 
   /** Forgets all rounds of tombstone collection, because the node has entered another cluster. */
   enter(): void {
-    this.#epochs = NO_EPOCHS;
-    this.#trust = "new";
+    this.#rounds = NO_ROUNDS;
+    this.#certainty = "new";
     this.#heard.clear();
   }
 
   /** Called when this node may have missed rounds of tombstone collection. */
   doubt(): void {
-    this.#trust = "doubted";
+    this.#certainty = "doubted";
     this.#heard.clear();
   }
 
@@ -159,42 +159,42 @@ export class Collection {
    * Records the round numbers that a member has reported. This node adopts the highest reported numbers when a member
    * that is `sure` has reported, or when all other members have reported.
    */
-  #learn(from: NodeId, said: Said): void {
-    this.#heard.set(from, said);
+  #learn(from: NodeId, report: RoundsReport): void {
+    this.#heard.set(from, report);
     const others = this.options.members().filter((id) => id !== this.options.node);
     const heard = others.flatMap((id) => this.#heard.get(id) ?? []);
     if (heard.some(({ isSure }) => isSure) || heard.length === others.length) this.#becomeSure(heard);
   }
 
-  #becomeSure(reports: readonly Said[]): void {
-    this.#trust = "sure";
+  #becomeSure(reports: readonly RoundsReport[]): void {
+    this.#certainty = "sure";
     this.#heard.clear();
     const sealed = Math.max(0, ...reports.map((one) => one.sealed));
     this.#adopt({ announced: Math.max(0, ...reports.map((one) => one.announced)), closed: sealed, sealed });
   }
 
   /** Raises this node's tombstone collection round numbers at once, and saves them in the background. */
-  #adopt(epochs: Epochs): void {
-    this.#raise(epochs);
-    this.options.save(this.said()).catch(() => {}); // if this fails, members report them again after a restart
+  #adopt(rounds: Rounds): void {
+    this.#raise(rounds);
+    this.options.save(this.report()).catch(() => {}); // if this fails, members report them again after a restart
   }
 
-  #raise({ announced = 0, closed = 0, sealed = 0 }: Partial<Epochs>): void {
-    this.#epochs = {
+  #raise({ announced = 0, closed = 0, sealed = 0 }: Partial<Rounds>): void {
+    this.#rounds = {
       announced: Math.max(announced, this.announced),
       closed: Math.max(closed, this.closed),
       sealed: Math.max(sealed, this.sealed),
     };
   }
 
-  async #advance(isNext: boolean, epochs: Partial<Epochs>): Promise<boolean> {
+  async #advance(isNext: boolean, rounds: Partial<Rounds>): Promise<boolean> {
     if (!isNext) return false;
     try {
-      await this.options.save({ ...this.said(), ...epochs });
+      await this.options.save({ ...this.report(), ...rounds });
     } catch {
       return false;
     }
-    this.#raise(epochs);
+    this.#raise(rounds);
     return true;
   }
 }

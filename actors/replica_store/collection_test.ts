@@ -1,7 +1,7 @@
 import { encodeUtf8 } from "../runtime/bytes.ts";
 import { assert, assertEquals } from "../runtime/testing/assert.ts";
 import { crc32c } from "../runtime/crc32c.ts";
-import { Collection, type Epochs, NO_EPOCHS, type Said, type Trust } from "./collection.ts";
+import { type Certainty, Collection, NO_ROUNDS, type Rounds, type RoundsReport } from "./collection.ts";
 import { createVersion } from "../objects/object.ts";
 import { merge } from "../objects/merge.ts";
 import { encodeObject } from "../objects/codec.ts";
@@ -13,14 +13,18 @@ const IDS = ["a0", "b0", "c0"].map((digits) => digits.repeat(16));
 const OTHERS = ["b0".repeat(16), "c0".repeat(16)];
 const ASK = { timeoutMs: 1_000 };
 
-function collectionOf(trust: Trust, known: Epochs = NO_EPOCHS, saved: Said[] = []): Collection {
+function collectionOf(
+  certainty: Certainty,
+  known: Rounds = NO_ROUNDS,
+  saved: RoundsReport[] = [],
+): Collection {
   return new Collection({
     node: IDS[0]!,
     known,
-    trust,
+    certainty,
     members: () => IDS,
-    save: (said) => {
-      saved.push(said);
+    save: (report) => {
+      saved.push(report);
       return Promise.resolve();
     },
   });
@@ -44,8 +48,8 @@ function write(text: string | null, id: string, dot: { actor: string; counter: n
 }
 
 Deno.test("tombstone collection: a node saves the number of a round before it starts the round, and never starts the same round twice", async () => {
-  const saved: Said[] = [];
-  const one = collectionOf("sure", NO_EPOCHS, saved);
+  const saved: RoundsReport[] = [];
+  const one = collectionOf("sure", NO_ROUNDS, saved);
   const announcing = one.announce(4);
   assertEquals([one.announced, saved[0]?.announced], [0, 4]);
   assert(await announcing);
@@ -57,21 +61,21 @@ Deno.test("tombstone collection: a node saves the number of a round before it st
 
 Deno.test("tombstone collection: a round of collection that cannot be saved on the disk does not take effect", async () => {
   const save = () => Promise.reject(new Error("the disk is full"));
-  const options = { node: IDS[0]!, known: NO_EPOCHS, trust: "sure", members: () => IDS, save } as const;
+  const options = { node: IDS[0]!, known: NO_ROUNDS, certainty: "sure", members: () => IDS, save } as const;
   const one = new Collection(options);
   assertEquals([await one.announce(1), one.announced], [false, 0]);
 });
 
 Deno.test("tombstone collection: a node that may have forgotten past collections refuses objects until other members have told it about them", () => {
-  const said = { announced: 9, closed: 7, sealed: 6 };
+  const report = { announced: 9, closed: 7, sealed: 6 };
   const one = collectionOf("doubted", { announced: 3, closed: 3, sealed: 3 });
   assertEquals([one.isSure, one.mayTake], [false, false]);
-  one.hear(IDS[1]!, { ...said, isSure: true });
-  assertEquals(one.said(), { announced: 9, closed: 6, sealed: 6, isSure: true });
+  one.hear(IDS[1]!, { ...report, isSure: true });
+  assertEquals(one.report(), { announced: 9, closed: 6, sealed: 6, isSure: true });
   const two = collectionOf("doubted");
-  two.hear(IDS[1]!, { ...said, isSure: false });
+  two.hear(IDS[1]!, { ...report, isSure: false });
   assert(!two.mayTake);
-  two.hear(IDS[2]!, { ...NO_EPOCHS, isSure: false });
+  two.hear(IDS[2]!, { ...NO_ROUNDS, isSure: false });
   assert(two.mayTake && two.sealed === 6);
 });
 
@@ -80,8 +84,8 @@ Deno.test("tombstone collection: a node that is the only member need not ask oth
     const save = () => Promise.resolve();
     const options = {
       node: IDS[0]!,
-      known: NO_EPOCHS,
-      trust: "doubted",
+      known: NO_ROUNDS,
+      certainty: "doubted",
       members: () => members,
       save,
     } as const;
@@ -91,7 +95,7 @@ Deno.test("tombstone collection: a node that is the only member need not ask oth
 });
 
 Deno.test("tombstone collection: a node adopts the number of a collection run that other members have finished, but not of a run that is only announced", () => {
-  const saved: Said[] = [];
+  const saved: RoundsReport[] = [];
   const one = collectionOf("sure", { announced: 3, closed: 3, sealed: 3 }, saved);
   one.hear(IDS[1]!, { announced: 5, closed: 3, sealed: 3, isSure: true });
   assertEquals(one.announced, 3, "an announced round is not adopted");
@@ -102,8 +106,8 @@ Deno.test("tombstone collection: a node adopts the number of a collection run th
     "this node has not checked its own hints",
   );
   one.hear(IDS[1]!, { announced: 5, closed: 5, sealed: 5, isSure: true });
-  assertEquals(one.said(), { announced: 5, closed: 5, sealed: 5, isSure: true });
-  assertEquals(saved.at(-1), one.said(), "the numbers are saved");
+  assertEquals(one.report(), { announced: 5, closed: 5, sealed: 5, isSure: true });
+  assertEquals(saved.at(-1), one.report(), "the numbers are saved");
   const writes = saved.length;
   one.hear(IDS[1]!, { announced: 5, closed: 5, sealed: 5, isSure: true });
   assertEquals(saved.length, writes, "known numbers are not saved again");
@@ -123,12 +127,12 @@ Deno.test("tombstone collection: a member that has missed a sealed round doubts 
 });
 
 Deno.test("tombstone collection: a new node learns from the member that admits it which tombstones were collected", () => {
-  const said = { announced: 9, closed: 8, sealed: 7 };
+  const report = { announced: 9, closed: 8, sealed: 7 };
   const one = collectionOf("new");
-  one.learnFrom({ ...said, isSure: false });
-  assertEquals(one.said(), { ...NO_EPOCHS, isSure: false });
-  one.learnFrom({ ...said, isSure: true });
-  assertEquals(one.said(), { announced: 9, closed: 7, sealed: 7, isSure: true });
+  one.learnFrom({ ...report, isSure: false });
+  assertEquals(one.report(), { ...NO_ROUNDS, isSure: false });
+  one.learnFrom({ ...report, isSure: true });
+  assertEquals(one.report(), { announced: 9, closed: 7, sealed: 7, isSure: true });
   one.learnFrom({ announced: 10, closed: 10, sealed: 10, isSure: true });
   assertEquals(one.sealed, 7, "a node that is sure ignores the report");
 });
@@ -136,11 +140,11 @@ Deno.test("tombstone collection: a new node learns from the member that admits i
 Deno.test("tombstone collection: after disk damage or a move to another cluster, a node forgets what members had reported about past collections", () => {
   for (const forget of ["doubt", "enter"] as const) {
     const one = collectionOf("doubted");
-    one.hear(IDS[1]!, { ...NO_EPOCHS, isSure: false });
+    one.hear(IDS[1]!, { ...NO_ROUNDS, isSure: false });
     one[forget]();
-    one.hear(IDS[2]!, { ...NO_EPOCHS, isSure: false });
+    one.hear(IDS[2]!, { ...NO_ROUNDS, isSure: false });
     assertEquals(one.isSure, false, forget);
-    one.hear(IDS[1]!, { ...NO_EPOCHS, isSure: false });
+    one.hear(IDS[1]!, { ...NO_ROUNDS, isSure: false });
     assertEquals(one.isSure, true, forget);
   }
 });
@@ -194,7 +198,7 @@ Deno.test("replica store: anti-entropy stores no object that is older than a com
 
 Deno.test("replica store: it reports that it is not healthy while its engine refuses writes", async () => {
   const stage = await storeStage({ others: OTHERS });
-  const isWell = async () => (await stage.store.ask("life", {}, ASK)).isWell;
+  const isWell = async () => (await stage.store.ask("describeRun", {}, ASK)).isWell;
   assert(await isWell());
   const engine = stage.engine();
   const stats = engine.stats.bind(engine);

@@ -44,14 +44,14 @@ function repairsNothingElse(newLossId: () => string): void {
     let epoch = 1;
     let begun = "";
     let lostSince = false;
-    let isWhole = true;
+    let isComplete = true;
     for (const what of events) {
       if (what === "begin") {
         begun = state.list().losses.find(({ partition }) => partition === 0)?.lossId ?? "";
         lostSince = false;
       } else if (what === "end") {
         state.regain(0, begun);
-        if (!lostSince && begun !== "") isWhole = true;
+        if (!lostSince && begun !== "") isComplete = true;
       } else {
         if (what === "lose") void state.lose(0);
         else if (what === "ring") state.takeRing({ ...ring, epoch: ++epoch }, NONE, NONE);
@@ -59,10 +59,10 @@ function repairsNothingElse(newLossId: () => string): void {
           state = incomplete(newLossId);
           state.loseAll();
         }
-        if (what !== "ring") isWhole = false;
+        if (what !== "ring") isComplete = false;
         lostSince = true;
       }
-      assertEquals(state.has(0), !isWhole);
+      assertEquals(state.has(0), !isComplete);
     }
   }));
 }
@@ -152,15 +152,15 @@ Deno.test("incomplete partitions: an owner that must fetch a partition for a rin
 });
 
 Deno.test("incomplete partitions: the store is told when the last incomplete partition is complete", () => {
-  let wholes = 0;
+  let completions = 0;
   const isOwner = (partition: number) => partition !== 1;
-  const state = incomplete(counting(), { isOwner, onComplete: () => void wholes++ });
+  const state = incomplete(counting(), { isOwner, onComplete: () => void completions++ });
   state.loseAll();
   const { losses } = state.list();
   assertEquals(losses.map(({ partition }) => partition), [0, 2]);
   const wholesAfter = losses.map(({ partition, lossId }) => {
     state.regain(partition, lossId);
-    return wholes;
+    return completions;
   });
   assertEquals(wholesAfter, [0, 1]);
 });

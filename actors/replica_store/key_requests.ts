@@ -66,7 +66,7 @@ const found = { stamp: heldStamp, object: rest };
 /** The replica does not have the key. */
 const missing = { object: constant(null) };
 /** The copy of the partition may lack acknowledged writes, so the answer does not count towards R. */
-const notWhole = { ok: constant(false), code: constant("not-whole") };
+const incomplete = { ok: constant(false), code: constant("not-whole") };
 /** The epoch of the replica's ring. Only set for `wrong-epoch`: the partition has other owners in this ring. */
 const epoch = optional(2, u64);
 
@@ -74,8 +74,8 @@ const epoch = optional(2, u64);
 export const readAnswer = variants(
   struct({ ok: constant(true), ...found }),
   struct({ ok: constant(true), ...missing }),
-  struct({ ...notWhole, ...found }),
-  struct({ ...notWhole, ...missing }),
+  struct({ ...incomplete, ...found }),
+  struct({ ...incomplete, ...missing }),
   ...(["unreadable", "wrong-epoch", "overloaded", "unavailable"] as const).map((code) =>
     struct({ ok: constant(false), code: constant(code), flags: u8, epoch })
   ),

@@ -43,7 +43,7 @@ Deno.test("refill: a fetched batch is refused until the previous one is durable;
 
 Deno.test("refill: restoring a lost partition starts over after a restart, a missed ring update or new disk damage", async () => {
   const events = {
-    life: (stage: StoreStage) => stage.crash(),
+    crash: (stage: StoreStage) => stage.crash(),
     ring: (stage: StoreStage) => stage.ring(3), // ring 2 is missed, and could have changed the owners
     damage: async (stage: StoreStage) => {
       await stage.engine().write([{ partition: 0, key: KEY, record: Uint8Array.of(1) }]);
@@ -63,7 +63,7 @@ Deno.test("refill: restoring a lost partition starts over after a restart, a mis
     for (const loss of after) store.tell("refilled", loss);
     await settled();
     assertEquals((await store.ask("listIncomplete", {}, ASK)).losses, [], what);
-    assertEquals(stage.wholes(), 1);
+    assertEquals(stage.completions(), 1);
     await stage.stop();
   }
 });

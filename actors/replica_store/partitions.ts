@@ -29,7 +29,7 @@ import type {
   ReplicaStoreProtocol,
   StoreWeights,
 } from "./protocol.ts";
-import type { Standing, StoreLife } from "./removal_protocol.ts";
+import type { Standing, StoreRun } from "./removal_protocol.ts";
 
 const LOSS_ID_BYTES = 8;
 const DROP_AGAIN_MS = 10_000;
@@ -43,7 +43,7 @@ export class Partitions {
   damaged = 0;
   readonly #dropping = new Set<number>();
   #isSerious: boolean;
-  #life = "";
+  #runId = "";
   #isMending = false;
 
   constructor(
@@ -70,7 +70,7 @@ export class Partitions {
       },
     }, ring);
     this.takeRing(ring);
-    this.#life = this.#newId();
+    this.#runId = this.#newId();
     if (lossy) this.incomplete.loseAll();
   }
 
@@ -94,8 +94,8 @@ export class Partitions {
   isSound({ partition, epoch }: Placement): boolean {
     const { ring } = this.ownership;
     const isAtRest = ring.epoch === epoch && ring.change === null && this.ownership.has(partition);
-    const isWhole = !this.incomplete.lacks(partition) && !this.isBarred(partition);
-    return isAtRest && isWhole && !this.objects.groups.isPoisoned && !this.isFenced;
+    const isComplete = !this.incomplete.lacks(partition) && !this.isBarred(partition);
+    return isAtRest && isComplete && !this.objects.groups.isPoisoned && !this.isFenced;
   }
 
   /** The position of this node among the owners of a partition; -1 if this node is not an owner. */
@@ -110,8 +110,8 @@ export class Partitions {
     const since = ring.change?.since ?? ring.epoch;
     const incomplete = this.incomplete.list().losses.map(({ partition }) => partition);
     // A scan skips damaged records, so newly found damage counts as a loss of data.
-    const life = `${this.#life} ${this.index.trees.damagedPlaces}`;
-    return { epoch: ring.epoch, since, ready, incomplete, life };
+    const runId = `${this.#runId} ${this.index.trees.damagedPlaces}`;
+    return { epoch: ring.epoch, since, ready, incomplete, life: runId };
   }
 
   weigh(): StoreWeights {
@@ -123,11 +123,11 @@ export class Partitions {
     return { partitions, keys, bytes: keys.map((count) => Math.round(count * liveBytes / Math.max(1, all))) };
   }
 
-  describeLife(): StoreLife {
+  describeRun(): StoreRun {
     const { engine, groups } = this.objects;
-    const isWhole = this.incomplete.size + this.incomplete.awaited + this.outdated.list().length === 0;
-    const isWell = isWhole && !groups.isPoisoned && engine.stats().refusing === null;
-    return { life: this.#life, isWell };
+    const isComplete = this.incomplete.size + this.incomplete.awaited + this.outdated.list().length === 0;
+    const isWell = isComplete && !groups.isPoisoned && engine.stats().refusing === null;
+    return { runId: this.#runId, isWell };
   }
 
   standing(): Standing {
@@ -298,7 +298,7 @@ export class Partitions {
 
   /** Changes the store's random id after a loss of data. A running tombstone collection sees the new id and aborts. */
   #onLoss(): void {
-    this.#life = this.#newId();
+    this.#runId = this.#newId();
     this.#isSerious = true;
   }
 

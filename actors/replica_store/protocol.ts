@@ -160,7 +160,7 @@ export const REPLICA_STORE_MESSAGES = {
       ready: FIELD.partitions,
       /** The partitions that the store still has to fetch. Older releases do not send them. */
       incomplete: optional(FIELD.partitions),
-      /** A random id. It changes when the store starts or loses data. Older releases do not send it. */
+      /** The store's `runId`, under its name on the wire. Older releases do not send it. */
       life: optional(text(64)),
     }),
   },
@@ -212,7 +212,10 @@ export type ReplicaStoreStatus = {
   readonly engine: EngineStats;
   /** This store's present id in version vectors. */
   readonly actorId: ActorId;
-  /** How many partitions may lack acknowledged writes. Partitions copied only because the ring changes do not count. */
+  /**
+   * How many partitions are incomplete: they may lack acknowledged writes. Partitions copied only because the ring
+   * changes do not count. The name is fixed, because it appears on the wire and in JSON.
+   */
   readonly notWhole: number;
   /** How many partitions this node still has to copy from other nodes because the ring changes. */
   readonly awaited: number;

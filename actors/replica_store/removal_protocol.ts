@@ -73,15 +73,15 @@ export type Standing = Shaped<typeof REMOVAL_MESSAGES.standing.reply>;
 /** The reply to a `hashes` request if this replica cannot take part in the garbage collection of tombstones now. */
 export const NO_HASHES: Hashes = { ok: false, hashes: [] };
 
-export interface StoreLife {
+export interface StoreRun {
   /** A random id. It changes with every start of the store, and whenever the store loses data. */
-  readonly life: string;
+  readonly runId: string;
   /** Whether the store accepts writes, and none of its partitions is missing data. */
   readonly isWell: boolean;
 }
 
 export type RemovalProtocol = ProtocolOf<typeof REMOVAL_MESSAGES> & {
-  life: [Record<never, never>, StoreLife];
+  describeRun: [Record<never, never>, StoreRun];
   /** List at most `most` keys from which tombstones or write history can be removed. Never sent to a peer. */
   listRemovable: [{ most: number }, RemovableKeys];
   /** Rewrite the damaged files of the store. Never sent to a peer. */

@@ -157,7 +157,7 @@ class ReplicaStore {
   #collectionHandlers(): Handlers<RemovalProtocol> {
     const partitions = this.#partitions;
     return {
-      life: () => partitions.describeLife(),
+      describeRun: () => partitions.describeRun(),
       listRemovable: ({ most }) => this.#remover.list(most),
       hashes: ({ keys, withHistories, ...placement }) => this.#remover.hashes(placement, keys, withHistories),
       remove: async (body) => {

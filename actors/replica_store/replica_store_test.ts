@@ -123,7 +123,7 @@ for (const [what, damage] of Object.entries(DAMAGES)) {
     await settled();
     await stage.read(stage.now() + 1, 3);
     assertEquals(stage.heard.at(-1), "3 read ok");
-    assertEquals(stage.wholes(), 1);
+    assertEquals(stage.completions(), 1);
     await stage.stop();
   });
 
@@ -312,12 +312,12 @@ Deno.test("replica store: after any loss of data, the store takes a new store id
   };
   for (const [what, lose] of Object.entries(losses)) {
     const stage = await storeStage({ others: OTHERS });
-    const life = async () => (await stage.store.ask("life", {}, ASK)).life;
-    const before = await life();
+    const runId = async () => (await stage.store.ask("describeRun", {}, ASK)).runId;
+    const before = await runId();
     assertEquals(stage.told, []);
     await lose(stage);
     await settled();
-    assert(await life() !== before, what);
+    assert(await runId() !== before, what);
     assertEquals(stage.told, ["refill"], what);
     await stage.stop();
   }

@@ -66,7 +66,7 @@ Deno.test("replica store: a request with an older ring is refused if the owners 
 Deno.test("replica store: after a failed sync, it does not count in reads or tombstone collection", async () => {
   const stage = await storeStage({ others: OTHERS });
   const { store } = stage;
-  const isWell = async () => (await store.ask("life", {}, ASK)).isWell;
+  const isWell = async () => (await store.ask("describeRun", {}, ASK)).isWell;
   const hashes = async () => (await store.ask("hashes", { ...HERE, keys: [KEY] }, ASK)).ok;
   assertEquals([await isWell(), await hashes()], [true, true]);
   stage.fail(null, () => Promise.reject(new EngineError("poisoned", "poisoned: sync")));
@@ -82,7 +82,7 @@ Deno.test("replica store: after a failed sync, it does not count in reads or tom
 
 Deno.test("replica store: a store that may lack acknowledged writes does not collect tombstones", async () => {
   const stage = await storeStage({ others: OTHERS, lossy: true });
-  assertEquals((await stage.store.ask("life", {}, ASK)).isWell, false);
+  assertEquals((await stage.store.ask("describeRun", {}, ASK)).isWell, false);
   assertEquals((await stage.store.ask("hashes", { ...HERE, keys: [KEY] }, ASK)).ok, false);
   await stage.stop();
 });

@@ -30,10 +30,10 @@ function tombstone(): EncodedObject {
 
 Deno.test("replica store: it has a new id after each start", async () => {
   const stage = await storeStage();
-  const life = async () => (await stage.store.ask("life", {}, ASK)).life;
-  const before = await life();
+  const runId = async () => (await stage.store.ask("describeRun", {}, ASK)).runId;
+  const before = await runId();
   await stage.crash();
-  assert(await life() !== before);
+  assert(await runId() !== before);
   await stage.stop();
 });
 

@@ -131,7 +131,7 @@ function shareOut(
  * so its range includes that count.
  *
  * Zone limits are an exception. A zone at its maximum gets no more partitions, even at a price below `going`. A zone at
- * its minimum keeps its partitions, even at a price above `going`. In such a zone, ties are judged by the zone's own
+ * its minimum keeps its partitions, even at a price above `going`. In such a zone, ties are found with the zone's own
  * final price.
  */
 function rangesAround(

@@ -212,7 +212,7 @@ Deno.test("a supervisor that is stopped while it waits before a restart starts n
 
 Deno.test("a supervisor that is stopped and started again forgets earlier restarts", async () => {
   const { puppets, start, clock, escalations, supervisor } = stage("one-for-one", 1);
-  for (let life = 0; life < 3; life++) {
+  for (let restart = 0; restart < 3; restart++) {
     await start();
     puppets[0]?.crash(new Error("boom"));
     await clock.advance(100);

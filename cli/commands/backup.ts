@@ -90,7 +90,7 @@ export interface Part {
   /** The epochs of the member's ring before and after the backup. */
   readonly epochs: readonly number[];
   /** True if the member knew of no missing writes in any of its partitions, before and after its backup. */
-  readonly isWhole: boolean;
+  readonly isComplete: boolean;
   /** The ids of the nodes for which this member still held hints (undelivered writes) when its backup began. */
   readonly owes: readonly string[];
 }
@@ -127,7 +127,7 @@ async function backUpMember(
   onProgress: OnProgress,
 ): Promise<Part> {
   const failed = (code: string, message: string): Part => {
-    return { member: { node, address, ok: false, code, message }, epochs: [], isWhole: false, owes: [] };
+    return { member: { node, address, ok: false, code, message }, epochs: [], isComplete: false, owes: [] };
   };
   try {
     await using client = await context.connect(address);
@@ -139,7 +139,7 @@ async function backUpMember(
     return {
       member: { node, address, ...outcome },
       epochs: [before.epoch, after.epoch],
-      isWhole: before.store.notWhole + after.store.notWhole === 0,
+      isComplete: before.store.notWhole + after.store.notWhole === 0,
       owes: before.hints.targets.map(({ node }) => node),
     };
   } catch (error) {
@@ -157,8 +157,8 @@ export function combine(
   const saved = parts.filter(({ member }) => member.ok);
   const isSaved = new Set(saved.map(({ member }) => member.node));
   const owed = new Set(parts.flatMap(({ owes }) => owes));
-  const whole = saved.filter(({ isWhole, member }) => isWhole && !owed.has(member.node));
-  const isFull = new Set(whole.map(({ member }) => member.node));
+  const complete = saved.filter(({ isComplete, member }) => isComplete && !owed.has(member.node));
+  const isFull = new Set(complete.map(({ member }) => member.node));
   let [missing, unsure] = [0, 0];
   for (const list of owners) {
     const ids = list.map((index) => members[index]!.id);

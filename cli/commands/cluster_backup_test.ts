@@ -14,7 +14,7 @@ function part(node: string, but: Partial<Part> = {}): Part {
   return {
     member: { node, address: `${node}:1`, ...outcome },
     epochs: [5, 5],
-    isWhole: true,
+    isComplete: true,
     owes: [],
     ...but,
   };
@@ -22,7 +22,7 @@ function part(node: string, but: Partial<Part> = {}): Part {
 
 function failed(node: string): Part {
   const member = { node, address: `${node}:1`, ok: false, code: "connect", message: "nobody" } as const;
-  return { member, epochs: [], isWhole: false, owes: [] };
+  return { member, epochs: [], isComplete: false, owes: [] };
 }
 
 /** Whether a backup is complete, how many partitions are missing, and how many may lack writes. */
@@ -39,8 +39,8 @@ Deno.test("a cluster backup has all acknowledged writes of a partition if it con
 });
 
 Deno.test("in a cluster backup, the copy of a member that may have lacked writes does not count", () => {
-  assertEquals(holds(part(A, { isWhole: false }), part(B), part(C), part(D)), [true, 0, 0]);
-  assertEquals(holds(part(A, { isWhole: false, owes: [B] }), part(B), part(C), part(D)), [false, 0, 2]);
+  assertEquals(holds(part(A, { isComplete: false }), part(B), part(C), part(D)), [true, 0, 0]);
+  assertEquals(holds(part(A, { isComplete: false, owes: [B] }), part(B), part(C), part(D)), [false, 0, 2]);
 });
 
 Deno.test("a backup is not complete if the membership changed while it was made", () => {

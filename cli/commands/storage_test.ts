@@ -235,7 +235,7 @@ withDirectory("dump stops when the reader of its output has gone", async (path) 
 });
 
 withDirectory("compact frees the space of dead data, and keeps every key", async (path, engine) => {
-  for (let life = 0; life < 3; life++) {
+  for (let run = 0; run < 3; run++) {
     await withNode(path, engine, async (client) => {
       await Promise.all(Array.from({ length: 200 }, async (_, n) => {
         await client.put(`fat${n}`, new Uint8Array(1000), { context: (await client.get(`fat${n}`)).context });

@@ -63,6 +63,11 @@ Deno.test("explain: it lists the answers of the replicas in the order of the pre
   assertEquals(cells[5]!.slice(3), ["○ down", "silent"]);
 });
 
+Deno.test("explain: the answer `not-whole` is shown as incomplete", () => {
+  const replicas = EXPLANATION.replicas.map((replica) => ({ ...replica, answer: "not-whole" as const }));
+  assertEquals(showExplanation("a", { ...EXPLANATION, replicas }, plain).match(/ incomplete\b/g)?.length, 3);
+});
+
 Deno.test("status: it shows the state of the node, and everything that may need attention", () => {
   const shown = showStatus(STATUS, plain);
   for (

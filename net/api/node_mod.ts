@@ -70,7 +70,7 @@ export type { PartitionHealth, RepairStatus } from "../../actors/repair/anti_ent
 export type { BudgetSettings, BudgetStatus } from "../../actors/repair/budget.ts";
 export type { CollectionStatus } from "../../actors/repair/collection_core.ts";
 export type { CopyStatus } from "../../actors/repair/refiller.ts";
-export type { Epochs, Said } from "../../actors/replica_store/collection.ts";
+export type { Rounds, RoundsReport } from "../../actors/replica_store/collection.ts";
 export type { ReplicaStoreStatus } from "../../actors/replica_store/protocol.ts";
 export type { TreeStatus } from "../../actors/replica_store/tree_protocol.ts";
 export type { MoveReport, MoveReports } from "../../actors/ring_manager/moves.ts";

@@ -113,7 +113,7 @@ export class TestNode {
       version: PROTOCOL_VERSION,
       nodeId: idOf(number),
       bootId: environment.random.bytes(8).toHex(),
-      life: 1,
+      startNumber: 1,
       pastBootIds: [],
       address: addressOf(number),
       cluster: ring.cluster,

@@ -64,7 +64,7 @@ const version = fc.record({ major: fc.constant(PROTOCOL_VERSION.major), minor: f
 const facts = fc.record({
   ...{ nodeId: hex(16), bootId: hex(8), clusterId: hex(16), address: words, cluster: words, hash: words },
   ...{
-    life: u32,
+    startNumber: u32,
     pastBootIds: fc.array(hex(8), { maxLength: 255 }),
     partitions: u32,
     n: u8,
@@ -107,7 +107,7 @@ const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
     REFUSED,
     fc.record({ code: fc.constantFrom(...REFUSAL_CODES), message: words }).chain((refused) =>
       refused.code === "forgotten-life"
-        ? fc.record({ life: u32, bootId: hex(8) }).map((forgotten) => ({ ...refused, forgotten }))
+        ? fc.record({ startNumber: u32, bootId: hex(8) }).map((forgotten) => ({ ...refused, forgotten }))
         : fc.constant(refused)
     ),
   ],

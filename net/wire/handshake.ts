@@ -53,7 +53,7 @@ export function validatePeer(theirs: Facts, own: NodeFacts): Refused | null {
   }
   const forgotten = own.startForgottenBy(theirs);
   if (forgotten === null) return null;
-  const message =
-    `node ${theirs.nodeId} has forgotten its start number ${forgotten.life}: its data directory is an older copy`;
+  const message = `node ${theirs.nodeId} has forgotten its start number ${forgotten.startNumber}: ` +
+    "its data directory is an older copy";
   return { code: "forgotten-life", forgotten, message };
 }

@@ -323,7 +323,7 @@ Deno.test("bitcask: a record that cannot be decoded is reported as damage, and t
   journal.append(9, []);
   journal.append(3, [new Uint8Array(15)]);
   await world.settle(journal.close());
-  for (let life = 0; life < 2; life++) {
+  for (let run = 0; run < 2; run++) {
     const engine = await open(world);
     assertEquals(engine.damageAtOpen.map(({ detail }) => detail), [
       "the record cannot be decoded",

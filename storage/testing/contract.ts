@@ -127,7 +127,7 @@ async function closesItsFiles(subject: Subject, newWorld: (seed: number) => Worl
     };
     return withMethod(withMethod(file, "close", close), Symbol.dispose, close);
   });
-  for (let life = 0; life < 2; life++) {
+  for (let run = 0; run < 2; run++) {
     const engine = await world.settle(subject.open({ ...place, disk }));
     for (let serial = 0; serial < 60; serial++) {
       const write = { partition: 0, key: keyOf(serial % 30), record: recordOf(serial, 200) };
@@ -185,7 +185,7 @@ async function viewsStay(subject: Subject, newWorld: (seed: number) => World): P
 async function itsId(subject: Subject, newWorld: (seed: number) => World): Promise<void> {
   const world = newWorld(1);
   let id: string | null = null;
-  for (let life = 0; life < 4; life++) {
+  for (let run = 0; run < 4; run++) {
     const engine = await world.settle(subject.open(world.place()));
     assertMatch(engine.storeId ?? "", /^[0-9a-f]{32}$/);
     assertEquals(engine.storeId, id ??= engine.storeId);

@@ -87,7 +87,7 @@ export async function compactsToNothing(subject: Subject, newWorld: (seed: numbe
     await world.settle(engine.write([{ partition: k % 3, key: keyOf(k), record: null }]));
   }
   await world.settle(engine.compact());
-  for (let life = 0; life < 2; life++) {
+  for (let run = 0; run < 2; run++) {
     assertEquals(await roundsOf(engine), all(0));
     assertEquals(engine.partitions(), []);
     assert(engine.stats().diskBytes < NEXT_TO_NOTHING, `${engine.stats().diskBytes} bytes for nothing`);

@@ -6,7 +6,7 @@
 import { coordinator } from "../../actors/coordinator/coordinator.ts";
 import { COORDINATOR_CORE } from "../../actors/coordinator/core.ts";
 import type { CoordinatorProtocol, OriginProtocol } from "../../actors/coordinator/protocol.ts";
-import { Collection, NO_EPOCHS } from "../../actors/replica_store/collection.ts";
+import { Collection, NO_ROUNDS } from "../../actors/replica_store/collection.ts";
 import { REPLICA_STORE_CORE } from "../../actors/replica_store/options.ts";
 import { replicaStore } from "../../actors/replica_store/replica_store.ts";
 import type { Ring } from "../../actors/ring_manager/ring.ts";
@@ -130,8 +130,8 @@ async function startNode(node: string, answers: Answers): Promise<ActorSystem> {
   const door: ActorSpec<OriginProtocol> = { name: "listener", start: () => ({ answer: answers.add }) };
   const collection = new Collection({
     node,
-    known: NO_EPOCHS,
-    trust: "sure",
+    known: NO_ROUNDS,
+    certainty: "sure",
     members: () => RING.members.map(({ id }) => id),
     save: () => Promise.resolve(),
   });

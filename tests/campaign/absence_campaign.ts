@@ -107,7 +107,7 @@ async function open({ fleet, customers, run }: Stage): Promise<void> {
 /** Stop the clients, wait until all replicas are complete and agree, and read every key. */
 async function settle({ run, fleet, customers, watch, n, victim }: Stage, when: string): Promise<void> {
   await customers.stop();
-  const agreed = async (all: readonly NodeStatus[]) => all.every(isWhole) && await agree(fleet, n);
+  const agreed = async (all: readonly NodeStatus[]) => all.every(isComplete) && await agree(fleet, n);
   await watch.until("all trees to agree", agreed, run.limitMs);
   watch.say(`${when} all trees agree: ${await said(fleet)}`);
   const read = (share: number) => watch.show(share, "every key is read");
@@ -122,7 +122,7 @@ function isAtRest({ state, moves, store, members, alive }: NodeStatus): boolean 
 }
 
 /** Whether the node is also known to agree with the other replicas, and keeps no hints. */
-function isWhole(status: NodeStatus): boolean {
+function isComplete(status: NodeStatus): boolean {
   return isAtRest(status) && status.repair.unknown === 0 && status.hints.count === 0;
 }
 

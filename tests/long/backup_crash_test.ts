@@ -419,7 +419,7 @@ Deno.test("a restored node may not vote on ring changes if a member knows that t
     const { environment } = machine;
     await restore(environment, { backup: "/backup", path: "again", wholeCluster: true }, ignore);
     const { journal, store } = await machine.open("again");
-    await journal.outlive({ life: 9, bootId: "0".repeat(16) });
+    await journal.outlive({ startNumber: 9, bootId: "0".repeat(16) });
     assertEquals(savedTrust(journal).mayVote, false);
     await store.close();
     await journal.close();

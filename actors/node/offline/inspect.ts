@@ -36,7 +36,7 @@ function summaryOf(journal: NodeJournal) {
   const { missing, mayVote } = savedTrust(journal);
   return {
     node: journal.identity,
-    starts: journal.life - 1, // opening the journal above counted as one more start
+    starts: journal.startNumber - 1, // opening the journal above counted as one more start
     cluster: ring.cluster,
     epoch: ring.epoch,
     members: ring.members.length,

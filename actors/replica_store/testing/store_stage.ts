@@ -14,7 +14,7 @@ import type { ActorSpec, Ref } from "../../runtime/mod.ts";
 import { assert } from "../../runtime/testing/assert.ts";
 import { oneForOne, stage } from "../../runtime/testing/stage.ts";
 import { Simulation } from "../../simulated/simulation.ts";
-import { Collection, NO_EPOCHS } from "../collection.ts";
+import { Collection, NO_ROUNDS } from "../collection.ts";
 import { createVersion } from "../../objects/object.ts";
 import { encodeObject } from "../../objects/codec.ts";
 import type { ReplicaStoreProtocol, VersionAnswer } from "../protocol.ts";
@@ -81,7 +81,7 @@ export interface StoreStage {
   /** The engine of its latest start. */
   readonly engine: () => Engine;
   /** How often the store has reported that all partitions are complete again. */
-  readonly wholes: () => number;
+  readonly completions: () => number;
   /**
    * From now on, engine writes throw the error `by`. If it is null, they succeed, and become durable when the promise
    * that `next` returns resolves.
@@ -120,13 +120,13 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
   };
   let durability: () => Promise<void> = () => Promise.resolve();
   let refusal: EngineError | null = null;
-  let wholes = 0;
+  let completions = 0;
   let engine!: Engine;
   const ring = { ...ringOf(options.others ?? []), ...options.ring };
   const collection = new Collection({
     node: NODE,
-    known: NO_EPOCHS,
-    trust: "sure",
+    known: NO_ROUNDS,
+    certainty: "sure",
     members: () => ring.members.map(({ id }) => id),
     save: () => Promise.resolve(),
   });
@@ -138,7 +138,7 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
     collection,
     onOutdated: () => Promise.resolve(),
     current: () => ({ ring, isFenced: false }),
-    onComplete: () => wholes++,
+    onComplete: () => completions++,
     onIncomplete: options.onIncomplete ?? (() => Promise.resolve()),
     core: { ...REPLICA_STORE_CORE, ...options.core },
     async open() {
@@ -170,7 +170,7 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
     collection,
     store: ref,
     engine: () => engine,
-    wholes: () => wholes,
+    completions: () => completions,
     fail(by, next) {
       refusal = by;
       durability = next;

@@ -162,7 +162,7 @@ export function nodesAreSound({ ending: { nodes }, losses, members, n }: Case): 
     if (state !== (members < n ? UNDER_REPLICATED : SERVING)) {
       say("a node does not serve after healing", state);
     }
-    if (store.notWhole > 0) say("a store is not whole after healing", `${store.notWhole} partitions`);
+    if (store.notWhole > 0) say("a store is incomplete after healing", `${store.notWhole} partitions`);
     const { refusing } = store.engine;
     if (refusing !== null) say("a store takes no writes after healing", refusing);
     if (store.alarms > 0 && !losses) say("an alarm without a cause", `${store.alarms}`);

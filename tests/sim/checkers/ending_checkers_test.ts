@@ -130,7 +130,7 @@ Deno.test("the checkers report a partition without N distinct owners, even if al
 });
 
 Deno.test("the checkers report a node that does not recover, or that raises an alarm without a cause", () => {
-  assertEquals(spoiled((e) => node(e).status.store.notWhole = 1), ["a store is not whole after healing"]);
+  assertEquals(spoiled((e) => node(e).status.store.notWhole = 1), ["a store is incomplete after healing"]);
   const refusing = (e: Draft<Evidence>) => node(e).status.store.engine.refusing = "poisoned: a sync failed";
   assertEquals(spoiled(refusing), ["a store takes no writes after healing"]);
   for (const state of ["joining", "poisoned: a sync failed", "not-whole", "under-replicated"]) {
@@ -174,8 +174,8 @@ Deno.test("a violation names its key or its node, and fits on a line", () => {
   const evidence = honest();
   replica(evidence).version[0] = "a:9";
   node(evidence).status.store.notWhole = 2;
-  const [differ, notWhole] = check(evidence);
+  const [differ, incomplete] = check(evidence);
   assertEquals(differ?.key, "k");
-  assertEquals(notWhole?.detail, "11111111: 2 partitions");
+  assertEquals(incomplete?.detail, "11111111: 2 partitions");
   assert(!differ!.detail.includes("\n") && differ!.detail.includes("a:9"));
 });

@@ -53,16 +53,16 @@ for (const engine of ENGINES) {
       stage(engine, RESERVE_BYTES, async (stage) => {
         const { cluster, world, until } = stage;
         await untilFull(stage);
-        for (let life = 0; life < 5; life++) {
+        for (let run = 0; run < 5; run++) {
           cluster.kill(VICTIM, { power });
           await cluster.start(VICTIM);
           await until(async () => (await statusOf(stage)).connections.peers === 2);
           const through = await cluster.connect({ to: [VICTIM] });
           for (let n = 0; n < 10; n++) assertEquals((await through.get(`k${n}`)).texts(), [`v${n}`]);
-          const error = await failureOf(through.put(`new${life}`, "y".repeat(500), { w: 3, timeoutMs: 500 }));
+          const error = await failureOf(through.put(`new${run}`, "y".repeat(500), { w: 3, timeoutMs: 500 }));
           assert(["quorum-unmet", "timeout"].includes(error.code), error.code);
           assertMatch((await statusOf(stage)).state, /^full: /);
-          await through.put("others", `${life}`);
+          await through.put("others", `${run}`);
         }
         assert(reserveOf(stage, VICTIM) > RESERVE_BYTES / 4, `${reserveOf(stage, VICTIM)}`);
         world.disk(machine(VICTIM)).faults.capacityBytes = Infinity;

@@ -33,7 +33,7 @@ const MEETINGS = {
     await cluster.start(1);
   },
   "the node has started three times alone": async (stage: Stage) => {
-    for (let life = 0; life < 3; life++) {
+    for (let run = 0; run < 3; run++) {
       await startAlone(stage, 2);
       stage.cluster.kill(2);
     }
@@ -139,7 +139,7 @@ Deno.test("FAULTS 50: a node with an older copy of its disk is not mistaken for 
   onStage({ nodes: 3 }, async (stage) => {
     const { cluster, world, sleep, until } = stage;
     const backup = await withBackup(stage);
-    for (let life = 0; life < 3; life++) {
+    for (let run = 0; run < 3; run++) {
       cluster.kill(2);
       await cluster.start(2);
       await sleep(2_000); // until all members have heard of this start

@@ -129,7 +129,7 @@ Deno.test("FAULTS 51: a node with a wiped store reports incomplete data, even af
     await client.put("k", "v", { w: 3 });
     world.network.partition([machine(2)], [machine(0), machine(1)]); // it can fetch nothing
     await restart(stage, 2, () => wipeStore(stage, 2));
-    for (let life = 0; life < 3; life++) {
+    for (let run = 0; run < 3; run++) {
       assertEquals(await stateOf(stage, 2), "not-whole");
       cluster.kill(2, { power: true });
       await cluster.start(2);

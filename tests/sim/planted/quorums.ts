@@ -93,7 +93,7 @@ class LatestOnly extends ReadQuorum {
 }
 
 /** Counts replicas that may have lost data. */
-class NotWholeCounts extends ReadQuorum {
+class IncompleteCounts extends ReadQuorum {
   override add(replica: NodeId, answer: ReadAnswer): void {
     super.add(
       replica,
@@ -183,7 +183,7 @@ export const QUORUM_BUGS: readonly Bug[] = [
     name: "an incomplete replica counts towards R",
     breaks: "a wiped store answers that the key does not exist",
     plan: { faults: [], quorum: ONE_OF_TWO, adjust: wipedAlone },
-    plant: () => coordinator({ readQuorum: (options) => new NotWholeCounts(options) }),
+    plant: () => coordinator({ readQuorum: (options) => new IncompleteCounts(options) }),
   },
   {
     name: "a read finds outdated replicas and does not repair them",

@@ -165,7 +165,7 @@ export const STORE_BUGS: readonly Bug[] = [
     name: "a restarted store forgets that it has not fetched all lost data yet",
     breaks: "a store with half of its data counts as complete",
     plan: { faults: [], quorum: ONE_OF_TWO, adjust: wipedAlone },
-    plant: () => memory({ mayHaveLost: (facts) => mayHaveLost({ ...facts, wasNotWhole: false }) }),
+    plant: () => memory({ mayHaveLost: (facts) => mayHaveLost({ ...facts, wasIncomplete: false }) }),
   },
   {
     name: "reading through a partition ends after the first page",

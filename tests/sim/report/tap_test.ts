@@ -45,7 +45,15 @@ const key = encodeUtf8("key1");
 const value = encodeUtf8("c0.1");
 const facts = {
   ...{ nodeId: "11".repeat(16), bootId: "22".repeat(8), clusterId: "33".repeat(16), address: "a:1" },
-  ...{ cluster: "denamo", hash: "murmur3-32", partitions: 16, n: 3, epoch: 1, life: 1, pastBootIds: [] },
+  ...{
+    cluster: "denamo",
+    hash: "murmur3-32",
+    partitions: 16,
+    n: 3,
+    epoch: 1,
+    startNumber: 1,
+    pastBootIds: [],
+  },
 };
 const version = PROTOCOL_VERSION;
 const members = [{ address: "a:1", zone: "east" }, { address: "b:2", zone: "west" }];

@@ -102,7 +102,7 @@ export class GossipCluster {
     const root = new SimulatedRandom(`scale/${options.seed}`);
     this.random = root.fork("world");
     const digest = { epoch: 1, checksum: 1 };
-    const fixed = { life: 1, fanout: FANOUT, intervalMs: INTERVAL_MS };
+    const fixed = { startNumber: 1, fanout: FANOUT, intervalMs: INTERVAL_MS };
     this.#nodes = Array.from({ length: options.nodes }, (_, i) => {
       const random = root.fork(`node${i}`);
       const [self, boot] = [toId(i, 16), toId(i, 8)];

@@ -230,7 +230,7 @@ async function lostDuringJoin(core: Partial<typeof REFILLER_CORE>): Promise<stri
   });
   await onStage({ nodes: 3, machines: 4, node: { storage: { persist: false } }, cores }, async (stage) => {
     const { cluster, sleep, until } = stage;
-    const isWhole = async (index: number) => (await statusOf(stage, index)).store.notWhole === 0;
+    const isComplete = async (index: number) => (await statusOf(stage, index)).store.notWhole === 0;
     const client = await cluster.connect({ to: [0] });
     await writeWithoutThird(stage, client);
     for (const index of [0, 1, 3]) holdUp(index);
@@ -240,13 +240,13 @@ async function lostDuringJoin(core: Partial<typeof REFILLER_CORE>): Promise<stri
     await until(() => waiting.has(3));
     // The new member has found nothing at node 0. Node 0 gets its data back, and only then node 1 loses its data.
     goOn(0);
-    await until(() => isWhole(0));
+    await until(() => isComplete(0));
     cluster.node(1).crash("replica_store");
     await sleep(500);
     goOn(3);
     await until(() => isAtRest(client, 4));
     goOn(1);
-    await until(() => isWhole(1));
+    await until(() => isComplete(1));
     lost = await missingKeys(client, 3);
   });
   return lost;

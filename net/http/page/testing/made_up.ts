@@ -197,7 +197,7 @@ export class MadeUp {
       refusing: { store: isFull ? "full: no space left on the device" : null, others: null },
     });
     this.#found.set(situation, found);
-    return memory.judge(found, this.#elapsedMs).problems;
+    return memory.verdictFor(found, this.#elapsedMs).problems;
   }
 
   /** Whether a member has stopped or returned within this time. */
