@@ -32,6 +32,7 @@ export const VERSION = "0.1.0";
 const USERS = "users";
 
 const OLDER_COPY = "the directory is an older copy: this node fetches all data again, and no longer votes";
+const MISSED_ROUND = "tombstones were collected without this joining node: it fetches all data again";
 
 /** The objects that the actors of a node share. */
 export interface Materials {
@@ -71,11 +72,13 @@ export function materialsOf(
     members,
     ...savedRounds(journal, state.ring),
     save: (report) => journal.setAll(roundFacts(state.ring.clusterId, report)),
-    isJoining: () => state.ring.change?.joining === node,
-    onForgotten() {
-      env.log.error(OLDER_COPY, { announced: collection.announced });
+    onMissed() {
+      // A joining node keeps its vote, because it can miss a round without a snapshot: a member may crash after it has
+      // admitted the node, start with the old ring, and finish rounds without the node (seed 9501037).
+      const mayVote = state.ring.change?.joining === node && state.trust.mayVote;
+      env.log.error(mayVote ? MISSED_ROUND : OLDER_COPY, { announced: collection.announced });
       // The journal saves this before the new round numbers. So after a crash the node has the doubts or notices again.
-      state.trust.save(NO_TRUST).catch(() => {});
+      state.trust.save({ ...NO_TRUST, mayVote }).catch(() => {});
       system.ref<ReplicaStoreProtocol>("replica_store").tell("loseAll", {});
     },
   });

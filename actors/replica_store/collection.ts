@@ -45,9 +45,8 @@ export interface CollectionOptions {
   readonly certainty: Certainty;
   readonly members: () => readonly NodeId[];
   readonly save: (report: RoundsReport) => Promise<void>;
-  readonly isJoining?: () => boolean;
-  /** Called when this node has forgotten a round in which it took part: its directory is an older copy. */
-  readonly onForgotten?: () => void;
+  /** Called when this node was sure of its numbers, but has missed a round. It may hold values that were deleted. */
+  readonly onMissed?: () => void;
 }
 
 /** The progress of a cluster that has never collected a tombstone. */
@@ -118,18 +117,15 @@ export class Collection {
    * begins only after all members have finished the previous one. So if this node is behind, it joined later or has
    * lost its state.
    *
-   * If the node was sure of its numbers and is still behind, its disk is a snapshot from its last run. The other
+   * If the node was sure of its numbers and is still behind, its disk may be a snapshot of its last run. The other
    * members cannot notice that, because the snapshot lacks no start. It may hold values whose tombstones are gone.
-   *
-   * A joining node is an exception. A member may crash after it has admitted the node, and before it has saved the new
-   * ring. Until the members learn of the new ring, they finish rounds without the joining node (seed 9501037).
    */
   hear(from: NodeId, report: RoundsReport): void {
     if (this.#certainty !== "sure") this.#learn(from, report);
-    else if (report.sealed > this.announced && !this.options.isJoining?.()) {
+    else if (report.sealed > this.announced) {
       // Keep the old stamp until the next report, so that the store can mark its copies first.
       this.doubt();
-      return this.options.onForgotten?.();
+      return this.options.onMissed?.();
     }
     const { closed, sealed } = report;
     if (closed <= this.announced && sealed <= this.sealed) return;

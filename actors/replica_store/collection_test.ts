@@ -113,17 +113,16 @@ Deno.test("tombstone collection: a node adopts the number of a collection run th
   assertEquals(saved.length, writes, "known numbers are not saved again");
 });
 
-Deno.test("tombstone collection: a member that has missed a sealed round doubts its data, unless it is joining", () => {
-  const afterReport = (isJoining: boolean, sealed: number) => {
+Deno.test("tombstone collection: a member that has missed a sealed round doubts its data", () => {
+  const afterReport = (sealed: number) => {
     let alarms = 0;
     const { options } = collectionOf("sure", { announced: 3, closed: 3, sealed: 2 });
-    const one = new Collection({ ...options, isJoining: () => isJoining, onForgotten: () => alarms++ });
+    const one = new Collection({ ...options, onMissed: () => alarms++ });
     one.hear(IDS[1]!, { announced: sealed, closed: sealed, sealed, isSure: true });
     return { alarms, mayTake: one.mayTake, stamp: one.announced };
   };
-  assertEquals(afterReport(false, 3), { alarms: 0, mayTake: true, stamp: 3 });
-  assertEquals(afterReport(false, 4), { alarms: 1, mayTake: false, stamp: 3 });
-  assertEquals(afterReport(true, 4), { alarms: 0, mayTake: true, stamp: 4 });
+  assertEquals(afterReport(3), { alarms: 0, mayTake: true, stamp: 3 });
+  assertEquals(afterReport(4), { alarms: 1, mayTake: false, stamp: 3 });
 });
 
 Deno.test("tombstone collection: a new node learns from the member that admits it which tombstones were collected", () => {

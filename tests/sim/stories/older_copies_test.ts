@@ -1,11 +1,12 @@
 /** Nodes start from older copies of their disks after tombstones were collected. No deleted value may come back. */
 
-import { assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { machine, onStage, type Stage } from "../stage.ts";
+import { isAtRest } from "../under_load.ts";
 
 const cores = { collector: { everyMs: 500, waitMs: 2_000 } };
-const KEYS = Array.from({ length: 10 }, (_, n) => `k${n}`);
+const KEYS = Array.from({ length: 30 }, (_, n) => `k${n}`);
 
 /** Copies the disk of a node. Returns a function that starts the node from this copy, and waits for its refill. */
 function copyDisk({ cluster, world, sleep }: Stage, index: number): () => Promise<void> {
@@ -50,6 +51,27 @@ Deno.test("deleted values stay deleted if a node starts from a snapshot that was
     const client = await stage.cluster.connect({ to: [0] });
     for (const key of KEYS) await client.put(key, "old", { w: 3 });
     const restore = copyDisk(stage, 1);
+    await deleteAndCollect(stage, client);
+    await restore();
+    await assertDeleted(client);
+  }));
+
+Deno.test("deleted values stay deleted if a node starts from a snapshot that was made while it joined", () =>
+  onStage({ nodes: 3, cores }, async (stage) => {
+    const { cluster, until } = stage;
+    const client = await cluster.connect({ to: [0] });
+    for (const key of KEYS) await client.put(key, "old".repeat(300), { w: 3 });
+    await cluster.start(3);
+    const joiner = await cluster.connect({ to: [3] });
+    await joiner.admin("background", { set: { mostBytesPerS: 3_000, isPaused: false } });
+    assert((await joiner.admin("join", { known: cluster.node(0).address }, { timeoutMs: 40_000 })).ok);
+    await until(async () => {
+      const { owners, members } = await joiner.admin("ring", {});
+      return owners.flat().some((at) => members[at]!.id === cluster.node(3).id);
+    });
+    const restore = copyDisk(stage, 3);
+    assert((await joiner.admin("status", {})).moves !== null, "the snapshot was made after the join");
+    await until(() => isAtRest(client, 4));
     await deleteAndCollect(stage, client);
     await restore();
     await assertDeleted(client);
