@@ -6,8 +6,15 @@ import { bench } from "./commands/bench.ts";
 import { cluster } from "./commands/cluster.ts";
 import { demo } from "./commands/demo.ts";
 import { health } from "./commands/health.ts";
-import { cancel, forceRemove, joinCluster, leave, replace, restoreVotes } from "./commands/membership.ts";
-import { del, get, ping, put } from "./commands/requests.ts";
+import {
+  cancel,
+  forceRemove,
+  joinCluster,
+  leave,
+  replace,
+  restoreVotes,
+} from "./commands/member_commands.ts";
+import { del, get, ping, put } from "./commands/key_commands.ts";
 import { restore } from "./commands/restore.ts";
 import { certificateNew, secretNew } from "./commands/secrets.ts";
 import { server } from "./commands/server.ts";
@@ -16,7 +23,7 @@ import { storageCompact, storageDump, storageStats, storageVerify } from "./comm
 import { userAdd, userList, userPassword, userRemove } from "./commands/user.ts";
 import { exportKeys, importKeys } from "./commands/transfer.ts";
 import { version } from "./commands/version.ts";
-import { clusterState, explain, ring } from "./commands/views.ts";
+import { clusterState, explain, ring } from "./commands/view_commands.ts";
 import { watch } from "./commands/watch.ts";
 import { completionScript, type Shell, SHELLS } from "./completions.ts";
 import { run } from "./run.ts";

@@ -1,5 +1,5 @@
-import type { Failure } from "../actors/coordinator/protocol.ts";
-import type { Refusal } from "../actors/ring_manager/protocol.ts";
+import type { Failure } from "../actors/coordinator/coordinator_protocol.ts";
+import type { Refusal } from "../actors/ring_manager/ring_protocol.ts";
 import type { Client } from "../net/client/client.ts";
 import { formatAddress } from "../actors/runtime/address.ts";
 import type { Context } from "./command.ts";

@@ -1,11 +1,11 @@
 /** Checks administrative requests from all ports, and sends those that are allowed to the actor `operator`. */
 
 import { mayDo, type User } from "../actors/access/users.ts";
-import type { Failure } from "../actors/coordinator/protocol.ts";
-import type { ItemsRequest, Listed, ListRequest } from "../actors/listing/protocol.ts";
+import type { Failure } from "../actors/coordinator/coordinator_protocol.ts";
+import type { ItemsRequest, Listed, ListRequest } from "../actors/listing/listing_protocol.ts";
 import { storedKeyOf } from "../actors/objects/stored_key.ts";
 import { narrowed, readable } from "../actors/listing/rights.ts";
-import type { OperatorProtocol } from "../actors/operator/protocol.ts";
+import type { OperatorProtocol } from "../actors/operator/operator_protocol.ts";
 import type { ActorContext } from "../actors/runtime/actor.ts";
 import type { Environment } from "../actors/runtime/environment.ts";
 import { AskError, type AskKind, type Body, type Protocol, type Reply } from "../actors/runtime/messages.ts";
@@ -14,7 +14,7 @@ import { Client } from "./client/client.ts";
 import { DenamoError } from "./client/errors.ts";
 import { audit } from "./native/audit.ts";
 import { ADMIN_REQUESTS, isAdminKind } from "./wire/messages/admin.ts";
-import { refusalOf } from "./requests.ts";
+import { refusalOf } from "./port_requests.ts";
 import type { AdminReply } from "./wire/messages/control.ts";
 
 export interface OperatorRequest {

@@ -1,4 +1,4 @@
-import type { GetOutcome } from "../actors/coordinator/protocol.ts";
+import type { GetOutcome } from "../actors/coordinator/coordinator_protocol.ts";
 
 /** Counts durations in buckets. All nodes have the same buckets, so their counts can be added up. */
 export class Histogram {

@@ -1,10 +1,10 @@
 /** Creates the actors of a node that use sockets, and connects them with the rest of the node. */
 
-import type { CoordinatorProtocol, PortProtocol } from "../actors/coordinator/protocol.ts";
-import type { LeadProtocol } from "../actors/lead/protocol.ts";
-import type { KeyListerProtocol } from "../actors/listing/protocol.ts";
+import type { CoordinatorProtocol, PortProtocol } from "../actors/coordinator/coordinator_protocol.ts";
+import type { LeadProtocol } from "../actors/lead/lead_protocol.ts";
+import type { KeyListerProtocol } from "../actors/listing/listing_protocol.ts";
 import type { NodeOptions } from "../actors/node/options.ts";
-import type { OperatorActorProtocol } from "../actors/operator/protocol.ts";
+import type { OperatorActorProtocol } from "../actors/operator/operator_protocol.ts";
 import { isLeaving } from "../actors/ring_manager/moves.ts";
 import type { Listener, Network } from "../actors/runtime/environment.ts";
 import type { AnyActorSpec } from "../actors/runtime/mod.ts";

@@ -11,7 +11,7 @@ import type { NodeId } from "../objects/ids.ts";
 import { toHex } from "../runtime/bytes.ts";
 import { crc32c } from "../runtime/crc32c.ts";
 import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
-import type { AccessProtocol, AccessStatus, UserChange, UserOutcome } from "./protocol.ts";
+import type { AccessProtocol, AccessStatus, UserChange, UserOutcome } from "./access_protocol.ts";
 import { decodeUsers, encodeUsers, mergeUsers, MOST_USERS, type User, type Users } from "./users.ts";
 
 export interface Passwords {

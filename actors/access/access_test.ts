@@ -12,7 +12,7 @@ import { assert, assertEquals, assertMatch } from "../runtime/testing/assert.ts"
 import { fake } from "../runtime/testing/fake.ts";
 import { oneForOne } from "../runtime/testing/stage.ts";
 import { Access, access } from "./access.ts";
-import type { AccessProtocol, UserChange, UserOutcome } from "./protocol.ts";
+import type { AccessProtocol, UserChange, UserOutcome } from "./access_protocol.ts";
 import { decodeUsers, encodeUsers, mayDo, mergeUsers, ROLES, type User, type Users } from "./users.ts";
 
 const IDS = ["a0", "b0", "c0"].map((digits) => digits.repeat(16)) as [NodeId, NodeId, NodeId];

@@ -17,16 +17,16 @@ import { Recent } from "../runtime/recent.ts";
 import type { ReadAnswer, WriteAnswer } from "../replica_store/key_requests.ts";
 import type { NodeId, RequestId } from "../objects/ids.ts";
 import { effectiveQuorum, type Quorum, type Ring } from "../ring_manager/ring.ts";
-import type { Collection } from "../replica_store/collection.ts";
+import type { Collection } from "../replica_store/collection_rounds.ts";
 import type { ConflictPolicy } from "../objects/conflicts.ts";
 import type { Budget } from "../repair/budget.ts";
-import type { RingManagerProtocol } from "../ring_manager/protocol.ts";
-import type { CoordinatorCore } from "./core.ts";
+import type { RingManagerProtocol } from "../ring_manager/ring_protocol.ts";
+import type { CoordinatorCore } from "./coordinator_core.ts";
 import { DeliveryUnderWay } from "./delivery.ts";
 import { Nodes } from "./nodes.ts";
 import { GetUnderWay } from "./get_request.ts";
 import { type PutTerms, PutUnderWay } from "./put_request.ts";
-import type { GossiperProtocol } from "../gossiper/protocol.ts";
+import type { GossiperProtocol } from "../gossiper/gossiper_protocol.ts";
 import type { Liveness } from "../gossiper/rumour.ts";
 import type {
   CoordinatorProtocol,
@@ -38,7 +38,7 @@ import type {
   PortProtocol,
   PutOutcome,
   PutRequest,
-} from "./protocol.ts";
+} from "./coordinator_protocol.ts";
 
 export interface CoordinatorOptions {
   readonly node: NodeId;

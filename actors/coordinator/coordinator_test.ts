@@ -19,8 +19,14 @@ import { oneForOne, stage } from "../runtime/testing/stage.ts";
 import type { Span, Tracer } from "../runtime/tracing.ts";
 import { coordinator, type CoordinatorOptions } from "./coordinator.ts";
 import type { Liveness } from "../gossiper/rumour.ts";
-import { COORDINATOR_CORE } from "./core.ts";
-import type { CoordinatorProtocol, GetOutcome, GetRequest, PutOutcome, PutRequest } from "./protocol.ts";
+import { COORDINATOR_CORE } from "./coordinator_core.ts";
+import type {
+  CoordinatorProtocol,
+  GetOutcome,
+  GetRequest,
+  PutOutcome,
+  PutRequest,
+} from "./coordinator_protocol.ts";
 
 const IDS = ["a1", "b2", "c3"].map((name) => name.repeat(16));
 const [SELF, B, C] = IDS as [NodeId, NodeId, NodeId];

@@ -5,7 +5,7 @@
  * the object as a hint.
  */
 
-import type { HintFate } from "../handoff/protocol.ts";
+import type { HintFate } from "../handoff/handoff_protocol.ts";
 import type { ReplicaWrite, WriteAnswer } from "../replica_store/key_requests.ts";
 import type { NodeId } from "../objects/ids.ts";
 import type { Nodes } from "./nodes.ts";

@@ -1,4 +1,4 @@
-import type { HintFate } from "../handoff/protocol.ts";
+import type { HintFate } from "../handoff/handoff_protocol.ts";
 import type { WriteAnswer } from "../replica_store/key_requests.ts";
 import type { NodeId } from "../objects/ids.ts";
 import { assertEquals } from "../runtime/testing/assert.ts";

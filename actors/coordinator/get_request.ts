@@ -12,7 +12,7 @@ import { isItemKey } from "../objects/stored_key.ts";
 import type { Coordinator, CoordinatorOptions } from "./coordinator.ts";
 import { KeyRead, type ReadTerms } from "./key_read.ts";
 import type { Place } from "./place.ts";
-import type { GetOutcome, GetRequest } from "./protocol.ts";
+import type { GetOutcome, GetRequest } from "./coordinator_protocol.ts";
 
 /** How long a read still waits for slow replicas after the client has its answer, to repair them. */
 const LINGER_MS = 250;

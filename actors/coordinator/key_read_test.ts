@@ -7,7 +7,7 @@
 import { objectOf } from "../repair/testing/side.ts";
 import type { ReadAnswer } from "../replica_store/key_requests.ts";
 import { assertEquals } from "../runtime/testing/assert.ts";
-import { COORDINATOR_CORE } from "./core.ts";
+import { COORDINATOR_CORE } from "./coordinator_core.ts";
 import type { Nodes } from "./nodes.ts";
 import type { Place } from "./place.ts";
 import { KeyRead, type ReadTerms } from "./key_read.ts";

@@ -7,20 +7,20 @@
  * whether it is back.
  */
 
-import type { HintStoreProtocol } from "../handoff/protocol.ts";
+import type { HintStoreProtocol } from "../handoff/handoff_protocol.ts";
 import type { NodeId } from "../objects/ids.ts";
-import type { ReplicaStoreProtocol, VersionRequest } from "../replica_store/protocol.ts";
+import type { ReplicaStoreProtocol, VersionRequest } from "../replica_store/store_protocol.ts";
 import type { ReplicaRead, ReplicaWrite } from "../replica_store/key_requests.ts";
 import type { Ring } from "../ring_manager/ring.ts";
-import type { RingManagerProtocol } from "../ring_manager/protocol.ts";
+import type { RingManagerProtocol } from "../ring_manager/ring_protocol.ts";
 import type { ActorContext } from "../runtime/mod.ts";
 import type { Ref } from "../runtime/messages.ts";
 import type { CoordinatorOptions } from "./coordinator.ts";
-import type { CoordinatorCore } from "./core.ts";
+import type { CoordinatorCore } from "./coordinator_core.ts";
 import { Latencies } from "./latencies.ts";
 import { Place } from "./place.ts";
 import type { Liveness } from "../gossiper/rumour.ts";
-import type { CoordinatorProtocol, PutRequest } from "./protocol.ts";
+import type { CoordinatorProtocol, PutRequest } from "./coordinator_protocol.ts";
 import { LOST_MS } from "./resend.ts";
 
 /** An answer is late if it takes this many times as long as usual. */

@@ -11,7 +11,7 @@
 import type { NodeId } from "../objects/ids.ts";
 import { isStaying } from "../ring_manager/moves.ts";
 import { ownersOf, preferenceList, type Ring } from "../ring_manager/ring.ts";
-import type { CoordinatorCore } from "./core.ts";
+import type { CoordinatorCore } from "./coordinator_core.ts";
 
 /** A partition, and the nodes that take part in requests for it, as one ring defines them. */
 export class Place {

@@ -1,6 +1,6 @@
 import { assertEquals } from "../runtime/testing/assert.ts";
 import { createRing, type Ring } from "../ring_manager/ring.ts";
-import { COORDINATOR_CORE } from "./core.ts";
+import { COORDINATOR_CORE } from "./coordinator_core.ts";
 import { hintHoldersOf, Place, standInsOf } from "./place.ts";
 
 const ZONES = ["a", "b", "c", "a", "b", "c"];

@@ -24,20 +24,20 @@
  * version, no other node is asked, and the write waits for that node until its deadline.
  */
 
-import { EMPTY_CLOCK } from "../objects/clock.ts";
+import { EMPTY_CLOCK } from "../objects/version_vector.ts";
 import { decodeObject, encodeObject } from "../objects/codec.ts";
 import { decodeSeen, encodeContext, type Seen } from "../objects/context.ts";
 import type { NodeId } from "../objects/ids.ts";
 import { knows, seenAfter, seenIn, type StoredObject, valueOf } from "../objects/object.ts";
 import { counted } from "../objects/tally.ts";
-import type { VersionAnswer, VersionRequest } from "../replica_store/protocol.ts";
+import type { VersionAnswer, VersionRequest } from "../replica_store/store_protocol.ts";
 import type { ReadAnswer, WriteAnswer } from "../replica_store/key_requests.ts";
 import type { Coordinator } from "./coordinator.ts";
 import { Creation, isCutOff } from "./creation.ts";
 import { KeyRead, type ReadTerms } from "./key_read.ts";
 import type { Nodes } from "./nodes.ts";
 import type { Place } from "./place.ts";
-import type { Failure, FailureCode, PutOutcome, PutRequest } from "./protocol.ts";
+import type { Failure, FailureCode, PutOutcome, PutRequest } from "./coordinator_protocol.ts";
 import { Replication, type Version } from "./replication.ts";
 import { LOST_MS } from "./resend.ts";
 

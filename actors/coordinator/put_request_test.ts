@@ -5,13 +5,13 @@ import { decodeObject, encodeObject } from "../objects/codec.ts";
 import { crc32c } from "../runtime/crc32c.ts";
 import { encodeUtf8 } from "../runtime/bytes.ts";
 import { assert, assertEquals } from "../runtime/testing/assert.ts";
-import type { VersionRequest } from "../replica_store/protocol.ts";
+import type { VersionRequest } from "../replica_store/store_protocol.ts";
 import type { ReplicaRead, ReplicaWrite } from "../replica_store/key_requests.ts";
 import type { EncodedObject, NodeId } from "../objects/ids.ts";
-import { COORDINATOR_CORE } from "./core.ts";
+import { COORDINATOR_CORE } from "./coordinator_core.ts";
 import type { Nodes } from "./nodes.ts";
 import { Place } from "./place.ts";
-import type { PutOutcome, PutRequest } from "./protocol.ts";
+import type { PutOutcome, PutRequest } from "./coordinator_protocol.ts";
 import { PutUnderWay } from "./put_request.ts";
 import { LOST_MS } from "./resend.ts";
 

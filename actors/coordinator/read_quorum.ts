@@ -80,7 +80,7 @@ export class ReadQuorum {
   #heard = 0;
   #counted = 0;
   #merged: Held | null = null;
-  /** The lowest stamp of the merged objects. Stamps are explained in `actors/replica_store/collection.ts`. */
+  /** The lowest stamp of the merged objects. Stamps are explained in `actors/replica_store/collection_rounds.ts`. */
   stamp = Infinity;
 
   /** Creates a quorum that has no answers yet. @throws {RangeError} when `needed` is less than 1. */

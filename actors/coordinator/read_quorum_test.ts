@@ -2,7 +2,7 @@ import fc from "fast-check";
 import { assert, assertEquals, assertStrictEquals, assertThrows } from "../runtime/testing/assert.ts";
 import { encodeUtf8, toHex } from "../runtime/bytes.ts";
 import { crc32c } from "../runtime/crc32c.ts";
-import { type Clock, EMPTY_CLOCK } from "../objects/clock.ts";
+import { type Clock, EMPTY_CLOCK } from "../objects/version_vector.ts";
 import { createVersion, type StoredObject } from "../objects/object.ts";
 import { includes, merge } from "../objects/merge.ts";
 import { decodeObject, encodeObject } from "../objects/codec.ts";

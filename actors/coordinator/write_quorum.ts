@@ -20,7 +20,7 @@
 
 import type { WriteAnswer } from "../replica_store/key_requests.ts";
 import type { NodeId } from "../objects/ids.ts";
-import type { Failure, FailureCode } from "./protocol.ts";
+import type { Failure, FailureCode } from "./coordinator_protocol.ts";
 import type { QuorumOptions } from "./read_quorum.ts";
 
 export type WriteFailure = Required<Omit<Failure, "ok">>;

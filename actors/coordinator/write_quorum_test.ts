@@ -2,7 +2,7 @@ import fc from "fast-check";
 import { assert, assertEquals, assertThrows } from "../runtime/testing/assert.ts";
 import { encodeUtf8 } from "../runtime/bytes.ts";
 import { crc32c } from "../runtime/crc32c.ts";
-import { EMPTY_CLOCK } from "../objects/clock.ts";
+import { EMPTY_CLOCK } from "../objects/version_vector.ts";
 import { createVersion } from "../objects/object.ts";
 import { encodeObject } from "../objects/codec.ts";
 import type { WriteAnswer, WriteRefusal } from "../replica_store/key_requests.ts";

@@ -5,19 +5,19 @@
 
 import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
 import type { Handlers } from "../runtime/messages.ts";
-import type { CoordinatorProtocol } from "../coordinator/protocol.ts";
-import type { HandoffProtocol } from "../handoff/protocol.ts";
+import type { CoordinatorProtocol } from "../coordinator/coordinator_protocol.ts";
+import type { HandoffProtocol } from "../handoff/handoff_protocol.ts";
 import type { ProcessStart } from "./facts.ts";
 import type { NodeId } from "../objects/ids.ts";
-import type { Collection } from "../replica_store/collection.ts";
-import type { RingManagerProtocol } from "../ring_manager/protocol.ts";
+import type { Collection } from "../replica_store/collection_rounds.ts";
+import type { RingManagerProtocol } from "../ring_manager/ring_protocol.ts";
 import type { Ring } from "../ring_manager/ring.ts";
 import { ringDigest } from "../ring_manager/ring_codec.ts";
 import type { Addresses } from "./addresses.ts";
 import type { ClusterClock } from "./cluster_clock.ts";
 import { type LivenessChange, Membership, untilNextRoundMs } from "./membership.ts";
 import { decodeGossip, encodeGossip } from "./gossip_codec.ts";
-import type { GossiperProtocol } from "./protocol.ts";
+import type { GossiperProtocol } from "./gossiper_protocol.ts";
 import { type Gossip, isBehind } from "./rumour.ts";
 
 /** When the ring changes, at most this many new members get gossip at once. The others get it in later rounds. */

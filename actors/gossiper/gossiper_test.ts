@@ -13,7 +13,7 @@ import { oneForOne, stage } from "../runtime/testing/stage.ts";
 import { decodeGossip, encodeGossip } from "./gossip_codec.ts";
 import type { ProcessStart } from "./facts.ts";
 import { gossiper, GOSSIPER_CORE } from "./gossiper.ts";
-import type { GossiperProtocol } from "./protocol.ts";
+import type { GossiperProtocol } from "./gossiper_protocol.ts";
 import type { Gossip, Liveness, Rumour } from "./rumour.ts";
 
 const IDS = ["a1", "b2", "c3"].map((name) => name.repeat(16));

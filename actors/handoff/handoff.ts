@@ -18,16 +18,16 @@
  * A node that leaves the cluster cannot wait until the targets return, so it gives its hints to members that stay.
  */
 
-import type { CoordinatorProtocol } from "../coordinator/protocol.ts";
+import type { CoordinatorProtocol } from "../coordinator/coordinator_protocol.ts";
 import { standInsOf } from "../coordinator/place.ts";
-import type { GossiperProtocol } from "../gossiper/protocol.ts";
+import type { GossiperProtocol } from "../gossiper/gossiper_protocol.ts";
 import type { NodeId } from "../objects/ids.ts";
 import type { Budget } from "../repair/budget.ts";
 import { isGone, isStaying } from "../ring_manager/moves.ts";
 import { ownersOf, type Ring } from "../ring_manager/ring.ts";
 import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
 import { periodic } from "../runtime/periodic.ts";
-import type { HandoffProtocol, Hint, HintFate, HintPage, HintStoreProtocol } from "./protocol.ts";
+import type { HandoffProtocol, Hint, HintFate, HintPage, HintStoreProtocol } from "./handoff_protocol.ts";
 
 /** The functions that make the handoff's decisions. A test can replace one of them to simulate a bug. */
 export const HANDOFF_CORE = {

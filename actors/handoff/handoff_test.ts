@@ -6,7 +6,7 @@ import type { ActorSpec } from "../runtime/mod.ts";
 import { assertEquals } from "../runtime/testing/assert.ts";
 import { oneForOne, stage } from "../runtime/testing/stage.ts";
 import { handoff, HANDOFF_CORE } from "./handoff.ts";
-import type { HandoffProtocol, Hint, HintFate, HintStoreProtocol } from "./protocol.ts";
+import type { HandoffProtocol, Hint, HintFate, HintStoreProtocol } from "./handoff_protocol.ts";
 
 const members = [0, 1, 2, 3].map((index) => ({
   id: `0${index}`.repeat(16),

@@ -9,11 +9,11 @@
  *
  * Tombstones are garbage-collected in numbered rounds. The stamp is the number of the round in which the object was
  * read or created. It shows whether the hint may be older than a collected tombstone, and so could bring a deleted
- * value back (`actors/replica_store/collection.ts`). A merged object has the lowest stamp of its parts.
+ * value back (`actors/replica_store/collection_rounds.ts`). A merged object has the lowest stamp of its parts.
  */
 
 import { fromHex, putU16, putU64, toHex, u16At, u64At } from "../runtime/bytes.ts";
-import type { Stamped } from "../replica_store/protocol.ts";
+import type { Stamped } from "../replica_store/store_protocol.ts";
 import type { EncodedObject, NodeId } from "../objects/ids.ts";
 
 const VERSION = 2;

@@ -18,20 +18,20 @@
  */
 
 import { type Engine, EngineError } from "../../storage/engine.ts";
-import { counterOf } from "../objects/clock.ts";
+import { counterOf } from "../objects/version_vector.ts";
 import { encodeObject } from "../objects/codec.ts";
 import { decodeSeen } from "../objects/context.ts";
 import { newActorId } from "../objects/dots.ts";
 import type { EncodedObject, NodeId } from "../objects/ids.ts";
 import { merge } from "../objects/merge.ts";
 import { createVersion, type StoredObject, verifyValues } from "../objects/object.ts";
-import { isStale } from "../replica_store/collection.ts";
+import { isStale } from "../replica_store/collection_rounds.ts";
 import type { Waiter } from "../replica_store/commit_groups.ts";
 import { ObjectStore } from "../replica_store/object_store.ts";
 import type { ReplicaStoreOptions } from "../replica_store/options.ts";
 import type { Keep, ReplicaRead, ReplicaRequest, WriteRefusal } from "../replica_store/key_requests.ts";
 import { VersionCreator } from "../replica_store/version_creator.ts";
-import type { RingManagerProtocol } from "../ring_manager/protocol.ts";
+import type { RingManagerProtocol } from "../ring_manager/ring_protocol.ts";
 import type { Ring } from "../ring_manager/ring.ts";
 import { equalBytes } from "../runtime/bytes.ts";
 import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
@@ -39,7 +39,7 @@ import type { Handlers } from "../runtime/messages.ts";
 import { encodeHint, type HintRecord } from "./hint_record.ts";
 import { hasRoom } from "./hint_tally.ts";
 import { KeptHints, UNREADABLE } from "./kept_hints.ts";
-import type { HintedVersionRequest, HintStoreProtocol, HintStoreStatus } from "./protocol.ts";
+import type { HintedVersionRequest, HintStoreProtocol, HintStoreStatus } from "./handoff_protocol.ts";
 
 /** The functions that make the hint store's decisions. A test can replace one of them to simulate a bug. */
 export const HINT_STORE_CORE = {

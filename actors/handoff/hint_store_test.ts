@@ -1,8 +1,8 @@
 import { type Engine, EngineError } from "../../storage/engine.ts";
 import { openMemoryEngine } from "../../storage/memory/engine.ts";
 import { withChanges } from "../../storage/testing/with_changes.ts";
-import { Collection, type CollectionOptions, NO_ROUNDS } from "../replica_store/collection.ts";
-import type { VersionAnswer } from "../replica_store/protocol.ts";
+import { Collection, type CollectionOptions, NO_ROUNDS } from "../replica_store/collection_rounds.ts";
+import type { VersionAnswer } from "../replica_store/store_protocol.ts";
 import type { Keep, ReadAnswer, ReplicaRead, WriteAnswer } from "../replica_store/key_requests.ts";
 import type { EncodedObject, NodeId } from "../objects/ids.ts";
 import { decodeObject } from "../objects/codec.ts";
@@ -17,7 +17,7 @@ import { oneForOne, stage } from "../runtime/testing/stage.ts";
 import { Simulation } from "../simulated/simulation.ts";
 import { encodeHint } from "./hint_record.ts";
 import { HINT_STORE_CORE, hintStore, type HintStoreOptions } from "./hint_store.ts";
-import type { Hint, HintStoreProtocol } from "./protocol.ts";
+import type { Hint, HintStoreProtocol } from "./handoff_protocol.ts";
 
 const NODE = "ab".repeat(16);
 const AWAY = "cd".repeat(16);

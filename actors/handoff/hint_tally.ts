@@ -5,7 +5,7 @@
 
 import type { NodeId } from "../objects/ids.ts";
 import { LIMITS } from "../runtime/limits.ts";
-import type { HintTarget } from "./protocol.ts";
+import type { HintTarget } from "./handoff_protocol.ts";
 
 /** The space that hints use now, and the size of a new hint. */
 export interface Room {

@@ -6,7 +6,7 @@ import { equalBytes } from "../runtime/bytes.ts";
 import type { EncodedObject, NodeId } from "../objects/ids.ts";
 import { decodeHint, type HintRecord } from "./hint_record.ts";
 import { HintTally } from "./hint_tally.ts";
-import type { Hint, HintPage } from "./protocol.ts";
+import type { Hint, HintPage } from "./handoff_protocol.ts";
 
 /** The most hints, and the most bytes, that are read in one batch for delivery. */
 const PAGE = { limit: 64, limitBytes: 512 * 1024 };

@@ -7,7 +7,7 @@ import { fake } from "../runtime/testing/fake.ts";
 import { Simulation } from "../simulated/simulation.ts";
 import { encodeHint } from "./hint_record.ts";
 import { KeptHints, UNREADABLE } from "./kept_hints.ts";
-import type { Hint } from "./protocol.ts";
+import type { Hint } from "./handoff_protocol.ts";
 
 const TARGET = "ab".repeat(16);
 const OTHER = "cd".repeat(16);

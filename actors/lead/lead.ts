@@ -11,9 +11,9 @@
  * succeed. Their values become siblings, and Redis clients see the youngest. So conditional writes are not locks.
  */
 
-import type { Failure } from "../coordinator/protocol.ts";
+import type { Failure } from "../coordinator/coordinator_protocol.ts";
 import type { Liveness } from "../gossiper/rumour.ts";
-import type { GossiperProtocol } from "../gossiper/protocol.ts";
+import type { GossiperProtocol } from "../gossiper/gossiper_protocol.ts";
 import { youngest } from "../objects/conflicts.ts";
 import type { NodeId, RequestId } from "../objects/ids.ts";
 import { CoordinatorClient } from "../requests/coordinator_client.ts";
@@ -26,7 +26,7 @@ import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
 import { periodic } from "../runtime/periodic.ts";
 import { AskError } from "../runtime/messages.ts";
 import { effectOf, ImpossibleChange } from "./change.ts";
-import type { ChangeOutcome, IdentifiedChange, LeadProtocol } from "./protocol.ts";
+import type { ChangeOutcome, IdentifiedChange, LeadProtocol } from "./lead_protocol.ts";
 
 export interface LeadOptions {
   readonly node: NodeId;

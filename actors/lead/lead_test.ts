@@ -1,10 +1,10 @@
-import type { GetRequest, OriginProtocol } from "../coordinator/protocol.ts";
+import type { GetRequest, OriginProtocol } from "../coordinator/coordinator_protocol.ts";
 import type { Ring } from "../ring_manager/ring.ts";
 import type { ActorSpec } from "../runtime/mod.ts";
 import { assertEquals } from "../runtime/testing/assert.ts";
 import { oneForOne, stage } from "../runtime/testing/stage.ts";
 import { lead } from "./lead.ts";
-import type { LeadProtocol } from "./protocol.ts";
+import type { LeadProtocol } from "./lead_protocol.ts";
 
 Deno.test("an increment that was reported as definitely failed is not applied when a duplicate of its request arrives (seed 9107195)", async () => {
   let reads = 0;

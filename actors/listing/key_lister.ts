@@ -10,7 +10,7 @@
  * its owners were down, only stand-ins have it. The list lacks this key until they have delivered their hints.
  */
 
-import type { Failure } from "../coordinator/protocol.ts";
+import type { Failure } from "../coordinator/coordinator_protocol.ts";
 import type { ConflictPolicy } from "../objects/conflicts.ts";
 import { encodeContext } from "../objects/context.ts";
 import type { NodeId } from "../objects/ids.ts";
@@ -18,7 +18,7 @@ import { seenIn } from "../objects/object.ts";
 import { clientKeyOf, readStoredKey, storedKeyOf } from "../objects/stored_key.ts";
 import { storeOf } from "../repair/exchange.ts";
 import { Questions } from "../requests/questions.ts";
-import type { Placement } from "../replica_store/protocol.ts";
+import type { Placement } from "../replica_store/store_protocol.ts";
 import { type Stretch, TREE_ITEMS } from "../replica_store/tree_protocol.ts";
 import { partitionOf, preferenceList, type Ring } from "../ring_manager/ring.ts";
 import { concatBytes } from "../runtime/bytes.ts";
@@ -37,7 +37,7 @@ import {
   type OwnerObjects,
   type OwnerPage,
   type Part,
-} from "./core.ts";
+} from "./listing_core.ts";
 import {
   type FirstItem,
   type FirstItemRequest,
@@ -48,7 +48,7 @@ import {
   type ListedKey,
   type ListRequest,
   MOST_LISTED,
-} from "./protocol.ts";
+} from "./listing_protocol.ts";
 import { allItems, itemRange, type KeyRange, rangesAfter } from "./range.ts";
 
 export interface KeyListerOptions {

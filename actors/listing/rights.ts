@@ -7,10 +7,10 @@
  */
 
 import type { User } from "../access/users.ts";
-import type { Failure } from "../coordinator/protocol.ts";
+import type { Failure } from "../coordinator/coordinator_protocol.ts";
 import { clientKeyOf, storedKeyOf } from "../objects/stored_key.ts";
 import { compareBytes, encodeUtf8 } from "../runtime/bytes.ts";
-import type { Listed, ListRequest, Place } from "./protocol.ts";
+import type { Listed, ListRequest, Place } from "./listing_protocol.ts";
 import { rangeOf } from "./range.ts";
 
 /** Narrows the prefix of a request to the keys that the user may read. `user` is null if nobody has to log in. */

@@ -2,7 +2,7 @@ import fc from "fast-check";
 import { mayDo, type User } from "../access/users.ts";
 import { compareBytes, decodeUtf8, encodeUtf8 } from "../runtime/bytes.ts";
 import { assert, assertEquals } from "../runtime/testing/assert.ts";
-import type { Listed, ListRequest, Place } from "./protocol.ts";
+import type { Listed, ListRequest, Place } from "./listing_protocol.ts";
 import { rangeOf } from "./range.ts";
 import { narrowed, readable } from "./rights.ts";
 

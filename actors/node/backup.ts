@@ -19,8 +19,8 @@ import { EngineError, type EngineStats } from "../../storage/engine.ts";
 import { storeDirectory } from "../../storage/engines.ts";
 import { makeDurableDirectory } from "../../storage/files.ts";
 import type { NodeJournal } from "./node_journal.ts";
-import { type BackupManifest, type NewManifest, writeManifest } from "./manifest.ts";
-import { copyFiles, filesBelow, isEmpty, type OnProgress, removeTree } from "./files.ts";
+import { type BackupManifest, type NewManifest, writeManifest } from "./backup_manifest.ts";
+import { copyFiles, filesBelow, isEmpty, type OnProgress, removeTree } from "./directories.ts";
 import { journalDirectory, markAsBackup } from "./data_directory.ts";
 import type { Settings } from "./options.ts";
 

@@ -1,8 +1,8 @@
-import { COORDINATOR_CORE } from "../coordinator/core.ts";
+import { COORDINATOR_CORE } from "../coordinator/coordinator_core.ts";
 import { GOSSIPER_CORE } from "../gossiper/gossiper.ts";
 import { HANDOFF_CORE } from "../handoff/handoff.ts";
 import { HINT_STORE_CORE } from "../handoff/hint_store.ts";
-import { LISTING_CORE } from "../listing/core.ts";
+import { LISTING_CORE } from "../listing/listing_core.ts";
 import { NODE_MEMORY_CORE } from "./stores.ts";
 import { ANTI_ENTROPY_CORE } from "../repair/anti_entropy.ts";
 import { COLLECTOR_CORE } from "../repair/collection_core.ts";

@@ -1,7 +1,7 @@
 /** Connects the actors of a node with each other and with its journal. */
 
 import { Access } from "../access/access.ts";
-import type { GossiperProtocol } from "../gossiper/protocol.ts";
+import type { GossiperProtocol } from "../gossiper/gossiper_protocol.ts";
 import { backUp, type BackupSource } from "./backup.ts";
 import { askedOf, loadVote, saveVote } from "./data_directory.ts";
 import type { ProcessStart } from "../gossiper/facts.ts";
@@ -10,10 +10,10 @@ import type { Reserve } from "./reserve.ts";
 import type { Settings } from "./options.ts";
 import { openHintStore, openStore } from "./stores.ts";
 import type { NodeParts } from "./tree.ts";
-import type { NodeStatus } from "../operator/protocol.ts";
+import type { NodeStatus } from "../operator/operator_protocol.ts";
 import { Budget } from "../repair/budget.ts";
-import { Collection } from "../replica_store/collection.ts";
-import type { ReplicaStoreProtocol } from "../replica_store/protocol.ts";
+import { Collection } from "../replica_store/collection_rounds.ts";
+import type { ReplicaStoreProtocol } from "../replica_store/store_protocol.ts";
 import type { Environment } from "../runtime/environment.ts";
 import { ActorSystem } from "../runtime/mod.ts";
 import { processFigures } from "../runtime/real/process.ts";

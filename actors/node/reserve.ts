@@ -12,7 +12,7 @@
 
 import { type Disk, DiskError, type DiskFile, type Environment, type Timer } from "../runtime/environment.ts";
 import { namesIn } from "../runtime/tree_disk.ts";
-import { sizeOf } from "./files.ts";
+import { sizeOf } from "./directories.ts";
 
 /** The file that reserves space is written in pieces of this size, with a pause between them for other writes. */
 const SLICE = new Uint8Array(1 << 20);

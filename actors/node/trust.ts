@@ -17,7 +17,7 @@
 import type { Damage } from "../../storage/engine.ts";
 import { putId } from "../objects/layout.ts";
 import type { NodeId } from "../objects/ids.ts";
-import { type CollectionOptions, NO_ROUNDS, type RoundsReport } from "../replica_store/collection.ts";
+import { type CollectionOptions, NO_ROUNDS, type RoundsReport } from "../replica_store/collection_rounds.ts";
 import type { Ring } from "../ring_manager/ring.ts";
 import { array, bytesOf, u16 } from "../runtime/binary.ts";
 import { readWhole } from "../runtime/byte_reader.ts";

@@ -33,7 +33,7 @@ import {
   TYPED,
   VERSION,
 } from "./layout.ts";
-import { type Clock, compareDots, type Dot, isCounter } from "./clock.ts";
+import { type Clock, compareDots, type Dot, isCounter } from "./version_vector.ts";
 import { ENTRY_BYTES, faultOf, NONE, withWrites } from "./replaced.ts";
 import { isContentType, type Sibling, sizeBytes, type StoredObject } from "./object.ts";
 import type { ActorId, EncodedObject } from "./ids.ts";

@@ -2,7 +2,7 @@ import { assert, assertEquals, assertStrictEquals, assertThrows } from "../runti
 import { concatBytes, fromHex } from "../runtime/bytes.ts";
 import { crc32c } from "../runtime/crc32c.ts";
 import { LIMITS } from "../runtime/limits.ts";
-import { EMPTY_CLOCK } from "./clock.ts";
+import { EMPTY_CLOCK } from "./version_vector.ts";
 import { createVersion, type Sibling, sizeBytes, type StoredObject } from "./object.ts";
 import { merge } from "./merge.ts";
 import { decodeObject, encodeObject, ObjectFormatError } from "./codec.ts";

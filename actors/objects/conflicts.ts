@@ -11,7 +11,7 @@
  * become equal whatever their wall clocks say, and a change of the policy loses no stored data.
  */
 
-import { type Clock, compareDots, join } from "./clock.ts";
+import { type Clock, compareDots, join } from "./version_vector.ts";
 import type { Seen } from "./context.ts";
 import { hasSeen, type Sibling, type SiblingValue, type StoredObject, valueOf } from "./object.ts";
 import { ageOf, counted, hasTally } from "./tally.ts";

@@ -29,7 +29,7 @@ import { encodeUtf8, putU32, putU64, u32At, u64At } from "../runtime/bytes.ts";
 import { crc32c } from "../runtime/crc32c.ts";
 import { LIMITS } from "../runtime/limits.ts";
 import { Slab } from "../runtime/slab.ts";
-import { type Clock, type Dot, EMPTY_CLOCK, isCounter } from "./clock.ts";
+import { type Clock, type Dot, EMPTY_CLOCK, isCounter } from "./version_vector.ts";
 import { actorAt, ID_BYTES, putActor } from "./layout.ts";
 import { isTally } from "./tally_codec.ts";
 

@@ -3,7 +3,7 @@ import { assert, assertEquals } from "../runtime/testing/assert.ts";
 import { concatBytes, encodeUtf8, toHex } from "../runtime/bytes.ts";
 import { crc32c } from "../runtime/crc32c.ts";
 import { LIMITS } from "../runtime/limits.ts";
-import { type Clock, EMPTY_CLOCK } from "./clock.ts";
+import { type Clock, EMPTY_CLOCK } from "./version_vector.ts";
 import { decodeSeen, encodeContext } from "./context.ts";
 import { clockOf } from "./testing/objects.ts";
 

@@ -8,7 +8,7 @@
  */
 
 import type { Random } from "../runtime/environment.ts";
-import { type Clock, counterOf, type Dot } from "./clock.ts";
+import { type Clock, counterOf, type Dot } from "./version_vector.ts";
 import type { ActorId, NodeId } from "./ids.ts";
 
 /** Returns a new random actor id: the id under which a store creates versions. */

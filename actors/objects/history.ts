@@ -11,7 +11,7 @@
  * start of the check is removed.
  */
 
-import { counterOf } from "./clock.ts";
+import { counterOf } from "./version_vector.ts";
 import type { ActorId } from "./ids.ts";
 import type { StoredObject } from "./object.ts";
 import { CLOCK_ENTRY_BYTES } from "./layout.ts";

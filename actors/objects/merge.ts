@@ -4,7 +4,7 @@
  * order they exchange their objects.
  */
 
-import { type Clock, compareDots, covers, descends, type Dot, join } from "./clock.ts";
+import { type Clock, compareDots, covers, descends, type Dot, join } from "./version_vector.ts";
 import type { RequestId } from "./ids.ts";
 import { coversAny, dotsOf, type Sibling, type StoredObject } from "./object.ts";
 import { has, join as joinReplaced, type Replaced, withWrites } from "./replaced.ts";

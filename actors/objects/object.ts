@@ -49,7 +49,7 @@
 
 import { crc32c } from "../runtime/crc32c.ts";
 import { LIMITS } from "../runtime/limits.ts";
-import { type Clock, compareDots, covers, type Dot, EMPTY_CLOCK, join, withDot } from "./clock.ts";
+import { type Clock, compareDots, covers, type Dot, EMPTY_CLOCK, join, withDot } from "./version_vector.ts";
 import type { Seen } from "./context.ts";
 import type { RequestId } from "./ids.ts";
 import { ALSO_BYTES, CLOCK_ENTRY_BYTES, OBJECT_BYTES, SIBLING_BYTES, TIME_BYTES } from "./layout.ts";

@@ -7,7 +7,7 @@
 import { assert, assertEquals, assertStrictEquals } from "../runtime/testing/assert.ts";
 import { crc32c } from "../runtime/crc32c.ts";
 import { LIMITS } from "../runtime/limits.ts";
-import { type Dot, EMPTY_CLOCK, withDot } from "./clock.ts";
+import { type Dot, EMPTY_CLOCK, withDot } from "./version_vector.ts";
 import {
   createVersion,
   knows,

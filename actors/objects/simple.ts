@@ -8,7 +8,7 @@
 import { u16At, u32At, u64At } from "../runtime/bytes.ts";
 import { crc32c } from "../runtime/crc32c.ts";
 import { murmur3 } from "../runtime/murmur3.ts";
-import { isCounter } from "./clock.ts";
+import { isCounter } from "./version_vector.ts";
 import { LONG } from "./history.ts";
 import type { ActorId, EncodedObject } from "./ids.ts";
 import {

@@ -2,7 +2,7 @@ import fc from "fast-check";
 import { encodeUtf8, equalBytes } from "../runtime/bytes.ts";
 import { crc32c } from "../runtime/crc32c.ts";
 import { assert, assertEquals } from "../runtime/testing/assert.ts";
-import { counterOf } from "./clock.ts";
+import { counterOf } from "./version_vector.ts";
 import { decodeObject, encodeObject } from "./codec.ts";
 import { LONG } from "./history.ts";
 import { merge } from "./merge.ts";

@@ -29,7 +29,7 @@
 
 import { decodeUtf8, encodeUtf8, equalBytes } from "../runtime/bytes.ts";
 import { crc32c } from "../runtime/crc32c.ts";
-import type { Dot } from "./clock.ts";
+import type { Dot } from "./version_vector.ts";
 import { decimalOf, isTooLarge, unitsIn } from "./decimal.ts";
 import type { ActorId } from "./ids.ts";
 import { ID_BYTES } from "./layout.ts";

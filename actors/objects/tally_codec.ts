@@ -2,7 +2,7 @@
 
 import { ByteReader, LayoutError, readWhole } from "../runtime/byte_reader.ts";
 import { encodeUtf8, putU16, putU64 } from "../runtime/bytes.ts";
-import { isCounter } from "./clock.ts";
+import { isCounter } from "./version_vector.ts";
 import { isDecimal } from "./decimal.ts";
 import type { ActorId } from "./ids.ts";
 import { ID_BYTES, putId, TIME_BYTES } from "./layout.ts";

@@ -9,7 +9,7 @@ import fc from "fast-check";
 import { decodeUtf8, encodeUtf8, equalBytes } from "../runtime/bytes.ts";
 import { crc32c } from "../runtime/crc32c.ts";
 import { assert, assertEquals } from "../runtime/testing/assert.ts";
-import { descends, EMPTY_CLOCK, withDot } from "./clock.ts";
+import { descends, EMPTY_CLOCK, withDot } from "./version_vector.ts";
 import type { Seen } from "./context.ts";
 import { decodeObject, encodeObject } from "./codec.ts";
 import { shownValues } from "./conflicts.ts";

@@ -12,8 +12,8 @@ import { HASH_NAME, type Ring } from "../ring_manager/ring.ts";
 import { encodeRing } from "../ring_manager/ring_codec.ts";
 import { agree, asPlanned, EMPTY_ONLY, isAway, refusal, wishFor } from "./moving.ts";
 import { AFTER_YOU, ASK, goesFirst, type Operator, type OperatorOptions } from "./options.ts";
-import type { Refusal } from "../ring_manager/protocol.ts";
-import type { AdmitOutcome, Candidate } from "./protocol.ts";
+import type { Refusal } from "../ring_manager/ring_protocol.ts";
+import type { AdmitOutcome, Candidate } from "./operator_protocol.ts";
 
 /** Admits a node to this cluster. Succeeds at once if the node is a member already. */
 export async function admit(self: Operator, candidate: Candidate): Promise<AdmitOutcome> {

@@ -1,6 +1,6 @@
 /** Makes backups of a node, one at a time. A backup may take longer than a request, so clients ask for its progress. */
 
-import type { Refusal } from "../ring_manager/protocol.ts";
+import type { Refusal } from "../ring_manager/ring_protocol.ts";
 import type { Random } from "../runtime/environment.ts";
 
 /** The outcome of a backup. Some of its files may be hard links, which need no space of their own. */

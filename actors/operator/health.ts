@@ -1,11 +1,11 @@
 /** Checks this node's health periodically. Tracks how long each problem lasts. Logs problems that break requests. */
 
-import type { CoordinatorProtocol, CoordinatorStatus } from "../coordinator/protocol.ts";
-import type { GossiperProtocol } from "../gossiper/protocol.ts";
+import type { CoordinatorProtocol, CoordinatorStatus } from "../coordinator/coordinator_protocol.ts";
+import type { GossiperProtocol } from "../gossiper/gossiper_protocol.ts";
 import type { MemberView } from "../gossiper/membership.ts";
-import type { HintStoreProtocol, HintStoreStatus } from "../handoff/protocol.ts";
-import type { ReplicaStoreStatus } from "../replica_store/protocol.ts";
-import type { CurrentRing } from "../ring_manager/protocol.ts";
+import type { HintStoreProtocol, HintStoreStatus } from "../handoff/handoff_protocol.ts";
+import type { ReplicaStoreStatus } from "../replica_store/store_protocol.ts";
+import type { CurrentRing } from "../ring_manager/ring_protocol.ts";
 import type { ProcessFigures } from "../runtime/real/process.ts";
 import { ASK, type Link, type LinksProtocol, type Operator, type RuntimeFigures } from "./options.ts";
 import { type Facts, findProblems, type Reach } from "./problems.ts";

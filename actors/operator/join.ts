@@ -8,7 +8,7 @@ import { counted } from "./advice.ts";
 import { CHANGE_MS, currentRing, notEmpty, refusal } from "./moving.ts";
 import { ASK, type Operator, type OperatorOptions } from "./options.ts";
 import type { Refused } from "./problems.ts";
-import type { ClusterState, JoinOutcome, Planned } from "./protocol.ts";
+import type { ClusterState, JoinOutcome, Planned } from "./operator_protocol.ts";
 
 /** The delay before a node asks again about a join whose outcome is unknown. It doubles up to `AGAIN_MAX_MS`. */
 const AGAIN_MS = 1_000;

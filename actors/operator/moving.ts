@@ -4,18 +4,18 @@
  */
 
 import { sleep } from "../runtime/periodic.ts";
-import type { GossiperProtocol } from "../gossiper/protocol.ts";
-import type { HintStoreProtocol } from "../handoff/protocol.ts";
-import type { ReplicaStoreProtocol } from "../replica_store/protocol.ts";
+import type { GossiperProtocol } from "../gossiper/gossiper_protocol.ts";
+import type { HintStoreProtocol } from "../handoff/handoff_protocol.ts";
+import type { ReplicaStoreProtocol } from "../replica_store/store_protocol.ts";
 import type { NodeId } from "../objects/ids.ts";
 import { type Ballot, unchanged } from "../ring_manager/commit.ts";
 import { cancelChange, giveUp, incomingOf } from "../ring_manager/moves.ts";
 import { type Change, plan, type Violation } from "../ring_manager/plan.ts";
-import type { Refusal } from "../ring_manager/protocol.ts";
+import type { Refusal } from "../ring_manager/ring_protocol.ts";
 import type { Motion, Ring } from "../ring_manager/ring.ts";
 import { propose } from "../ring_manager/vote.ts";
 import { ASK, type Operator } from "./options.ts";
-import type { ChangeOutcome, MovesView, Planned, Preview, PreviewRequest } from "./protocol.ts";
+import type { ChangeOutcome, MovesView, Planned, Preview, PreviewRequest } from "./operator_protocol.ts";
 
 /** How long a node tries to get a membership change agreed, including retries after losing to other proposers. */
 export const CHANGE_MS = 20_000;

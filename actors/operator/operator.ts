@@ -4,8 +4,8 @@
  * no deadlock, because only client connections wait for the operator.
  */
 
-import type { AccessProtocol } from "../access/protocol.ts";
-import type { KeyListerProtocol } from "../listing/protocol.ts";
+import type { AccessProtocol } from "../access/access_protocol.ts";
+import type { KeyListerProtocol } from "../listing/listing_protocol.ts";
 import { storedKeyOf } from "../objects/stored_key.ts";
 import { LIMITS } from "../runtime/limits.ts";
 import type { ActorSpec } from "../runtime/mod.ts";
@@ -18,7 +18,7 @@ import { askAgain, join, lookAgain, planToAsk, rejoin } from "./join.ts";
 import { cancel, currentRing, forceRemove, inquire, leave, preview } from "./moving.ts";
 import { ASK, Candidacy, type Operator, type OperatorOptions } from "./options.ts";
 import { Reports } from "./overview.ts";
-import type { OperatorActorProtocol } from "./protocol.ts";
+import type { OperatorActorProtocol } from "./operator_protocol.ts";
 import { restoreVotes } from "./restore_votes.ts";
 import { Seeds } from "./seeds.ts";
 import * as views from "./views.ts";

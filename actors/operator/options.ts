@@ -5,16 +5,16 @@ import type { Addresses, Announcement } from "../gossiper/addresses.ts";
 import type { ConflictPolicy } from "../objects/conflicts.ts";
 import type { NodeId } from "../objects/ids.ts";
 import type { Budget } from "../repair/budget.ts";
-import type { Collection } from "../replica_store/collection.ts";
-import type { ReplicaStoreProtocol } from "../replica_store/protocol.ts";
+import type { Collection } from "../replica_store/collection_rounds.ts";
+import type { ReplicaStoreProtocol } from "../replica_store/store_protocol.ts";
 import type { Member } from "../ring_manager/ring.ts";
 import type { ActorContext } from "../runtime/mod.ts";
 import type { AskKind, Body, Ref, Reply } from "../runtime/messages.ts";
 import type { ProcessFigures } from "../runtime/real/process.ts";
 import type { BackUp } from "./backups.ts";
 import type { Facts, Refused } from "./problems.ts";
-import type { Refusal, RingManagerProtocol } from "../ring_manager/protocol.ts";
-import type { NodeStatus, OperatorActorProtocol, OperatorProtocol } from "./protocol.ts";
+import type { Refusal, RingManagerProtocol } from "../ring_manager/ring_protocol.ts";
+import type { NodeStatus, OperatorActorProtocol, OperatorProtocol } from "./operator_protocol.ts";
 
 export interface OperatorOptions {
   readonly node: NodeId;

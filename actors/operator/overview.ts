@@ -1,9 +1,9 @@
 /** Describes the state of the whole cluster, from the reports of its members. */
 
-import type { HintTarget } from "../handoff/protocol.ts";
+import type { HintTarget } from "../handoff/handoff_protocol.ts";
 import type { NodeId } from "../objects/ids.ts";
 import type { Move } from "../ring_manager/plan.ts";
-import type { ClusterState, MemberState, MovesView } from "./protocol.ts";
+import type { ClusterState, MemberState, MovesView } from "./operator_protocol.ts";
 import { type Problem, type ProblemCode, type Severity, worstFirst } from "./verdict.ts";
 import {
   hexId,

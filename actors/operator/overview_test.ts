@@ -2,10 +2,10 @@ import { ringOf } from "../ring_manager/testing/rings.ts";
 import type { ActorSpec } from "../runtime/actor.ts";
 import { assert, assertEquals } from "../runtime/testing/assert.ts";
 import { oneForOne, playOthers, stage } from "../runtime/testing/stage.ts";
-import { History } from "./history.ts";
+import { History } from "./recent_news.ts";
 import type { Operator } from "./options.ts";
 import { flowsOf, type Known, type NodeSummary, Reports } from "./overview.ts";
-import type { MemberState } from "./protocol.ts";
+import type { MemberState } from "./operator_protocol.ts";
 import type { Problem } from "./verdict.ts";
 import { overview } from "./views.ts";
 

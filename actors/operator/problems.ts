@@ -1,7 +1,7 @@
 /** Finds the problems of a node, and the commands that help. Each function looks for one kind of problem. */
 
 import type { Liveness } from "../gossiper/rumour.ts";
-import type { HintTarget } from "../handoff/protocol.ts";
+import type { HintTarget } from "../handoff/handoff_protocol.ts";
 import type { NodeId } from "../objects/ids.ts";
 import { isGone, isStaying } from "../ring_manager/moves.ts";
 import { effectiveQuorum, type Member, ownersOf, type Ring, underReplicated } from "../ring_manager/ring.ts";

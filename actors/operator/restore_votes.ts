@@ -12,12 +12,12 @@
  */
 
 import type { NodeId } from "../objects/ids.ts";
-import type { RingManagerProtocol } from "../ring_manager/protocol.ts";
+import type { RingManagerProtocol } from "../ring_manager/ring_protocol.ts";
 import { majority } from "../ring_manager/commit.ts";
 import { ringDigest } from "../ring_manager/ring_codec.ts";
 import { addressesOf, currentRing, refusal } from "./moving.ts";
 import type { Operator } from "./options.ts";
-import type { VotesOutcome } from "./protocol.ts";
+import type { VotesOutcome } from "./operator_protocol.ts";
 
 const ASK = { timeoutMs: 2_000 };
 

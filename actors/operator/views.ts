@@ -13,7 +13,7 @@ import type { AntiEntropyProtocol } from "../repair/anti_entropy.ts";
 import type { CollectorProtocol } from "../repair/collection_core.ts";
 import { decodeDigest } from "../repair/digest.ts";
 import type { RefillerProtocol } from "../repair/refiller.ts";
-import type { ReplicaStoreProtocol } from "../replica_store/protocol.ts";
+import type { ReplicaStoreProtocol } from "../replica_store/store_protocol.ts";
 import { NO_DIGESTS, TREE_ITEMS } from "../replica_store/tree_protocol.ts";
 import { toHex } from "../runtime/bytes.ts";
 import { sleep } from "../runtime/periodic.ts";
@@ -22,7 +22,7 @@ import type { Health } from "./health.ts";
 import { currentRing, memberNews, movesView } from "./moving.ts";
 import { ASK, type Operator } from "./options.ts";
 import { flowsOf, type NodeSummary, type Overview, type Reports } from "./overview.ts";
-import type { ClusterState, NodeStatus, OperatorActorProtocol, PartitionState } from "./protocol.ts";
+import type { ClusterState, NodeStatus, OperatorActorProtocol, PartitionState } from "./operator_protocol.ts";
 
 /** How long an overview waits for the reports of members. Reports that arrive later are used for the next overview. */
 const WAIT_MS = 300;

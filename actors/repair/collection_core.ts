@@ -1,7 +1,7 @@
 /** Messages and pure decisions of tombstone collection (`collector.ts`). */
 
 import type { NodeId } from "../objects/ids.ts";
-import type { RoundsReport } from "../replica_store/collection.ts";
+import type { RoundsReport } from "../replica_store/collection_rounds.ts";
 import type { Hashes, RemovableKey } from "../replica_store/removal_protocol.ts";
 import type { Ring } from "../ring_manager/ring.ts";
 import { equalBytes } from "../runtime/bytes.ts";

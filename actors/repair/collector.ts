@@ -39,9 +39,9 @@
  * handles old copies in a restored directory or a damaged store.
  */
 
-import type { HintStoreProtocol } from "../handoff/protocol.ts";
+import type { HintStoreProtocol } from "../handoff/handoff_protocol.ts";
 import type { NodeId } from "../objects/ids.ts";
-import type { Collection } from "../replica_store/collection.ts";
+import type { Collection } from "../replica_store/collection_rounds.ts";
 import { type Hashes, NO_HASHES, type RemovableKey } from "../replica_store/removal_protocol.ts";
 import { type Member, preferenceList, type Ring } from "../ring_manager/ring.ts";
 import type { ActorContext, ActorSpec } from "../runtime/mod.ts";

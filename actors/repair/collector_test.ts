@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { HintStoreProtocol } from "../handoff/protocol.ts";
-import { Collection, NO_ROUNDS } from "../replica_store/collection.ts";
+import type { HintStoreProtocol } from "../handoff/handoff_protocol.ts";
+import { Collection, NO_ROUNDS } from "../replica_store/collection_rounds.ts";
 import type { NodeId } from "../objects/ids.ts";
 import type { RemovalProtocol } from "../replica_store/removal_protocol.ts";
 import { createRing, type Ring } from "../ring_manager/ring.ts";

@@ -17,7 +17,7 @@
 
 import { encodeHash, objectHash } from "../objects/hash.ts";
 import type { NodeId } from "../objects/ids.ts";
-import type { PartitionEntry, Placement, ReplicaStoreProtocol } from "../replica_store/protocol.ts";
+import type { PartitionEntry, Placement, ReplicaStoreProtocol } from "../replica_store/store_protocol.ts";
 import {
   type CutDigests,
   type Digests,

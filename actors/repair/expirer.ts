@@ -7,10 +7,10 @@
  * counters: if the delete misses an increment that was made before the expiry, the merged counter is still expired.
  */
 
-import type { CoordinatorProtocol, OriginProtocol } from "../coordinator/protocol.ts";
+import type { CoordinatorProtocol, OriginProtocol } from "../coordinator/coordinator_protocol.ts";
 import { encodeContext } from "../objects/context.ts";
 import type { ExpiredKey } from "../replica_store/expiry.ts";
-import type { ReplicaStoreProtocol } from "../replica_store/protocol.ts";
+import type { ReplicaStoreProtocol } from "../replica_store/store_protocol.ts";
 import type { Ring } from "../ring_manager/ring.ts";
 import { toHex } from "../runtime/bytes.ts";
 import { LIMITS } from "../runtime/limits.ts";

@@ -7,7 +7,7 @@
 
 import { encodeContext } from "../objects/context.ts";
 import type { ExpiryStep } from "../replica_store/expiry.ts";
-import type { CoordinatorProtocol } from "../coordinator/protocol.ts";
+import type { CoordinatorProtocol } from "../coordinator/coordinator_protocol.ts";
 import type { Ring } from "../ring_manager/ring.ts";
 import { decodeUtf8, encodeUtf8 } from "../runtime/bytes.ts";
 import type { ActorSpec } from "../runtime/mod.ts";

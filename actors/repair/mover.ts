@@ -9,8 +9,8 @@
 
 import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
 import { periodic } from "../runtime/periodic.ts";
-import type { GossiperProtocol } from "../gossiper/protocol.ts";
-import type { HintStoreProtocol } from "../handoff/protocol.ts";
+import type { GossiperProtocol } from "../gossiper/gossiper_protocol.ts";
+import type { HintStoreProtocol } from "../handoff/handoff_protocol.ts";
 import type { NodeId } from "../objects/ids.ts";
 import type { Ballot } from "../ring_manager/commit.ts";
 import { isGone, type MoveReport, MOVES_CORE, nextRing } from "../ring_manager/moves.ts";

@@ -6,7 +6,7 @@
  */
 
 import type { NodeId } from "../objects/ids.ts";
-import type { RingManagerProtocol } from "../ring_manager/protocol.ts";
+import type { RingManagerProtocol } from "../ring_manager/ring_protocol.ts";
 import { createRing, type Ring, type RingChange } from "../ring_manager/ring.ts";
 import { decodeRing } from "../ring_manager/ring_codec.ts";
 import type { ActorSpec } from "../runtime/mod.ts";

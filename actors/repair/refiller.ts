@@ -21,7 +21,7 @@
  */
 
 import type { NodeId } from "../objects/ids.ts";
-import type { Loss, Losses, MoveProgress } from "../replica_store/protocol.ts";
+import type { Loss, Losses, MoveProgress } from "../replica_store/store_protocol.ts";
 import type { Standing } from "../replica_store/removal_protocol.ts";
 import { TREE_ITEMS } from "../replica_store/tree_protocol.ts";
 import { isGone, sourcesOf } from "../ring_manager/moves.ts";

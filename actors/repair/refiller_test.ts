@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { ReplicaStoreProtocol } from "../replica_store/protocol.ts";
+import type { ReplicaStoreProtocol } from "../replica_store/store_protocol.ts";
 import type { NodeId } from "../objects/ids.ts";
 import type { Standing } from "../replica_store/removal_protocol.ts";
 import { TREE_ITEMS } from "../replica_store/tree_protocol.ts";

@@ -9,7 +9,7 @@
  * time. So usually only one owner creates a tombstone.
  */
 
-import type { Clock } from "../objects/clock.ts";
+import type { Clock } from "../objects/version_vector.ts";
 import type { StoredObject } from "../objects/object.ts";
 import { ageOf, counted, hasTally } from "../objects/tally.ts";
 import type { Records } from "./records.ts";

@@ -13,7 +13,7 @@
  */
 
 import type { Ring } from "../ring_manager/ring.ts";
-import type { Loss } from "./protocol.ts";
+import type { Loss } from "./store_protocol.ts";
 
 export interface IncompleteOptions {
   /** Whether this node owns a partition, or will own it. */

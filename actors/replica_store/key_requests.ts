@@ -3,8 +3,8 @@
  * layouts.
  *
  * These requests do not use the reply mechanism of the actor runtime. Instead, the store sends its answer to the
- * coordinator as a separate message (`actors/coordinator/protocol.ts`). The receiver takes the sender's id from the
- * connection and not from the message, so that no node can pretend to be another one.
+ * coordinator as a separate message (`actors/coordinator/coordinator_protocol.ts`). The receiver takes the sender's id
+ * from the connection and not from the message, so that no node can pretend to be another one.
  */
 
 import {

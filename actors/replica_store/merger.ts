@@ -7,7 +7,7 @@ import type { EncodedObject } from "../objects/ids.ts";
 import type { StoredObject } from "../objects/object.ts";
 import type { CommitGroup, Waiter } from "./commit_groups.ts";
 import type { ObjectStore } from "./object_store.ts";
-import type { PartitionEntry } from "./protocol.ts";
+import type { PartitionEntry } from "./store_protocol.ts";
 import type { ReplicaWrite } from "./key_requests.ts";
 import type { Records } from "./records.ts";
 import type { MergeAnswer } from "./tree_protocol.ts";

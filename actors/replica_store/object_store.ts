@@ -4,8 +4,8 @@
  */
 
 import type { Engine } from "../../storage/engine.ts";
-import type { CoordinatorProtocol } from "../coordinator/protocol.ts";
-import { type Clock, counterOf } from "../objects/clock.ts";
+import type { CoordinatorProtocol } from "../coordinator/coordinator_protocol.ts";
+import { type Clock, counterOf } from "../objects/version_vector.ts";
 import { Dots } from "../objects/dots.ts";
 import type { NodeId } from "../objects/ids.ts";
 import type { StoredObject } from "../objects/object.ts";
@@ -13,7 +13,7 @@ import type { ActorContext } from "../runtime/mod.ts";
 import type { Protocol, Ref } from "../runtime/messages.ts";
 import { CommitGroups, type Waiter } from "./commit_groups.ts";
 import type { ReplicaStoreCore } from "./options.ts";
-import type { VersionAnswer } from "./protocol.ts";
+import type { VersionAnswer } from "./store_protocol.ts";
 import type { ReadAnswer, ReplicaRead, ReplicaWrite, WriteAnswer, WriteRefusal } from "./key_requests.ts";
 import { Records } from "./records.ts";
 

@@ -11,8 +11,8 @@ import { merge } from "../objects/merge.ts";
 import { createVersion, type StoredObject, verifyValues } from "../objects/object.ts";
 import { isSimple } from "../objects/simple.ts";
 import { HashTree } from "../repair/hash_tree.ts";
-import type { CurrentRing } from "../ring_manager/protocol.ts";
-import { type Collection, isStale } from "./collection.ts";
+import type { CurrentRing } from "../ring_manager/ring_protocol.ts";
+import { type Collection, isStale } from "./collection_rounds.ts";
 import { mayDrop } from "./ownership.ts";
 
 /** The pure functions that make the store's decisions. A test can replace one of them to plant a bug. */

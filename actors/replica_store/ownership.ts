@@ -8,7 +8,7 @@
 
 import { incomingOf, receiversOf } from "../ring_manager/moves.ts";
 import { type Motion, ownersOf, type Ring } from "../ring_manager/ring.ts";
-import type { Placement } from "./protocol.ts";
+import type { Placement } from "./store_protocol.ts";
 import type { NodeId } from "../objects/ids.ts";
 
 /** Whether a node may drop its copy of a partition: it is a member, but neither an old nor a new owner. */

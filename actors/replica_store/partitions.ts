@@ -16,7 +16,7 @@ import { preferenceList, type Ring } from "../ring_manager/ring.ts";
 import { toHex } from "../runtime/bytes.ts";
 import type { ActorContext } from "../runtime/mod.ts";
 import { IncompletePartitions } from "./incomplete.ts";
-import type { KeyIndex } from "./key_index.ts";
+import type { KeyIndex } from "./upkeep_index.ts";
 import type { ObjectStore } from "./object_store.ts";
 import type { OpenedStore, ReplicaStoreOptions } from "./options.ts";
 import { OutdatedCopies } from "./outdated.ts";
@@ -28,7 +28,7 @@ import type {
   Placement,
   ReplicaStoreProtocol,
   StoreWeights,
-} from "./protocol.ts";
+} from "./store_protocol.ts";
 import type { Standing, StoreRun } from "./removal_protocol.ts";
 
 const LOSS_ID_BYTES = 8;

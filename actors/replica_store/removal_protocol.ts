@@ -3,7 +3,7 @@
  * reliable its data is. `actors/repair/collector.ts` and `actors/repair/refiller.ts` send them.
  */
 
-import { FIELD, PAGE_ENTRIES, placement } from "./protocol.ts";
+import { FIELD, PAGE_ENTRIES, placement } from "./store_protocol.ts";
 import { ENTRY_BYTES } from "../objects/replaced.ts";
 import { LIMITS } from "../runtime/limits.ts";
 import {

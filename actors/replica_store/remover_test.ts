@@ -9,7 +9,7 @@ import { encodeHash, objectHash } from "../objects/hash.ts";
 import { crc32c } from "../runtime/crc32c.ts";
 import type { EncodedObject } from "../objects/ids.ts";
 import { isDeleted } from "../objects/history.ts";
-import { KnownKeys } from "./key_index.ts";
+import { KnownKeys } from "./upkeep_index.ts";
 import { REPLICA_STORE_CORE } from "./options.ts";
 import { Remover, type RemoverParts } from "./remover.ts";
 import { Records } from "./records.ts";

@@ -3,24 +3,25 @@
  * (`createVersion`), merges objects that coordinators send (`write`), and answers reads.
  *
  * Other modules do parts of the work: `version_creator.ts` creates versions, `object_store.ts` reads and writes the
- * engine, `partitions.ts` knows which copies are complete and up to date, and `key_index.ts` has an index of the keys.
+ * engine, `partitions.ts` knows which copies are complete and up to date, and `upkeep_index.ts` has an index of the
+ * keys.
  */
 
-import type { CoordinatorProtocol } from "../coordinator/protocol.ts";
+import type { CoordinatorProtocol } from "../coordinator/coordinator_protocol.ts";
 import { decodeObject, encodeObject } from "../objects/codec.ts";
 import type { EncodedObject } from "../objects/ids.ts";
 import { type StoredObject, withoutValues } from "../objects/object.ts";
 import { counterIn, replaces } from "../objects/simple.ts";
-import type { RingManagerProtocol } from "../ring_manager/protocol.ts";
+import type { RingManagerProtocol } from "../ring_manager/ring_protocol.ts";
 import { equalBytes } from "../runtime/bytes.ts";
 import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
 import type { Handlers } from "../runtime/messages.ts";
 import type { ExpiryStep } from "./expiry.ts";
-import { KeyIndex } from "./key_index.ts";
+import { KeyIndex } from "./upkeep_index.ts";
 import { ObjectStore } from "./object_store.ts";
 import type { OpenedStore, ReplicaStoreOptions } from "./options.ts";
 import { Partitions } from "./partitions.ts";
-import type { ReplicaStoreProtocol, ReplicaStoreStatus } from "./protocol.ts";
+import type { ReplicaStoreProtocol, ReplicaStoreStatus } from "./store_protocol.ts";
 import type { ReadAnswer, ReplicaRead, ReplicaRequest, ReplicaWrite } from "./key_requests.ts";
 import type { RemovalProtocol } from "./removal_protocol.ts";
 import { type Incoming, Merger } from "./merger.ts";

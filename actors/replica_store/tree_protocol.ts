@@ -9,7 +9,7 @@
  */
 
 import { type Cut, DIGEST_BYTES } from "../repair/digest.ts";
-import { FIELD, PAGE_ENTRIES, partitionEntry, placement, stamped } from "./protocol.ts";
+import { FIELD, PAGE_ENTRIES, partitionEntry, placement, stamped } from "./store_protocol.ts";
 import {
   bytes,
   flag,

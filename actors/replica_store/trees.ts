@@ -27,7 +27,7 @@ import { encodeHash, type ObjectHash } from "../objects/hash.ts";
 import { equalBytes, toHex } from "../runtime/bytes.ts";
 import type { Records } from "./records.ts";
 import type { ReplicaStoreCore } from "./options.ts";
-import { PAGE_ENTRIES, type PartitionEntry } from "./protocol.ts";
+import { PAGE_ENTRIES, type PartitionEntry } from "./store_protocol.ts";
 import type { EncodedObject } from "../objects/ids.ts";
 import type { StoredObject } from "../objects/object.ts";
 import {

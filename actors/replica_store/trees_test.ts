@@ -7,7 +7,7 @@ import { isCut } from "../repair/hash_tree.ts";
 import { objectOf, TestSide } from "../repair/testing/side.ts";
 import { verifyValues } from "../objects/object.ts";
 import { encodeHash, objectHash } from "../objects/hash.ts";
-import { PAGE_ENTRIES } from "./protocol.ts";
+import { PAGE_ENTRIES } from "./store_protocol.ts";
 import { Records } from "./records.ts";
 import { REPLICA_STORE_CORE } from "./options.ts";
 import { Trees } from "./trees.ts";

@@ -6,7 +6,7 @@
  * one message, so that no other write comes in between.
  */
 
-import { covers, descends, EMPTY_CLOCK } from "../objects/clock.ts";
+import { covers, descends, EMPTY_CLOCK } from "../objects/version_vector.ts";
 import { encodeObject } from "../objects/codec.ts";
 import { canExpire, replacedBy, unseen } from "../objects/conflicts.ts";
 import type { Seen } from "../objects/context.ts";
@@ -17,7 +17,7 @@ import type { Clock as Time } from "../runtime/environment.ts";
 import type { Waiter } from "./commit_groups.ts";
 import type { ObjectStore } from "./object_store.ts";
 import type { ReplicaStoreCore, ReplicaStoreOptions } from "./options.ts";
-import type { Placement, VersionAnswer, VersionRequest } from "./protocol.ts";
+import type { Placement, VersionAnswer, VersionRequest } from "./store_protocol.ts";
 import type { WriteRefusal } from "./key_requests.ts";
 import type { RecordTrouble } from "./records.ts";
 

@@ -7,7 +7,7 @@ import type {
   OriginProtocol,
   PutOutcome,
   PutRequest,
-} from "../coordinator/protocol.ts";
+} from "../coordinator/coordinator_protocol.ts";
 import type { RequestId } from "../objects/ids.ts";
 import { ID_BYTES } from "../objects/layout.ts";
 import type { ActorContext } from "../runtime/actor.ts";

@@ -3,7 +3,7 @@
  * same number.
  */
 
-import type { FailureCode, GetOutcome, PutOutcome } from "../coordinator/protocol.ts";
+import type { FailureCode, GetOutcome, PutOutcome } from "../coordinator/coordinator_protocol.ts";
 import type { Random } from "../runtime/environment.ts";
 import { NumberMap } from "../runtime/number_map.ts";
 import type { TellResult } from "../runtime/messages.ts";

@@ -39,7 +39,7 @@
  */
 
 import type { NodeId } from "../objects/ids.ts";
-import type { Refusal } from "./protocol.ts";
+import type { Refusal } from "./ring_protocol.ts";
 import { type Member, type Motion, ownersOf, type Ring, type RingChange } from "./ring.ts";
 
 /** A member's report on how far it is with a membership change. */

@@ -7,7 +7,7 @@ import type { NodeId } from "../objects/ids.ts";
 import { LIMITS } from "../runtime/limits.ts";
 import { claim, type Ownership } from "./claim.ts";
 import { beginChange } from "./moves.ts";
-import type { Refusal } from "./protocol.ts";
+import type { Refusal } from "./ring_protocol.ts";
 import { checkMember, type Member, type Ring } from "./ring.ts";
 
 export type Change =

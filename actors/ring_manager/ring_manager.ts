@@ -7,7 +7,7 @@ import { EngineError } from "../../storage/engine.ts";
 import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
 import { periodic } from "../runtime/periodic.ts";
 import type { Handlers } from "../runtime/messages.ts";
-import type { ReplicaStoreProtocol } from "../replica_store/protocol.ts";
+import type { ReplicaStoreProtocol } from "../replica_store/store_protocol.ts";
 import type { NodeId } from "../objects/ids.ts";
 import {
   type Acceptor,
@@ -21,7 +21,7 @@ import {
   type PrepareRequest,
 } from "./commit.ts";
 import { encodeAcceptor } from "./commit_codec.ts";
-import type { CurrentRing, Refusal, RingManagerProtocol } from "./protocol.ts";
+import type { CurrentRing, Refusal, RingManagerProtocol } from "./ring_protocol.ts";
 import { isLeaving } from "./moves.ts";
 import type { Ring } from "./ring.ts";
 import { decodeRing, encodeRing, ringDigest } from "./ring_codec.ts";

@@ -5,7 +5,7 @@ import { assertEquals } from "../runtime/testing/assert.ts";
 import { oneForOne, outcome, stage } from "../runtime/testing/stage.ts";
 import { acceptorOf, type Ballot, unchanged } from "./commit.ts";
 import { decodeAcceptor, encodeAcceptor } from "./commit_codec.ts";
-import type { RingManagerProtocol } from "./protocol.ts";
+import type { RingManagerProtocol } from "./ring_protocol.ts";
 import { createRing, type Ring } from "./ring.ts";
 import { encodeRing, ringDigest } from "./ring_codec.ts";
 import { RING_MANAGER_CORE, ringManager } from "./ring_manager.ts";

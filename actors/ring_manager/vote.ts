@@ -5,7 +5,7 @@ import type { ActorContext } from "../runtime/mod.ts";
 import type { AskKind, Body, Protocol, Ref, Reply } from "../runtime/messages.ts";
 import { type Ballot, ballotAbove } from "./commit.ts";
 import { Proposal, type ProposalInput, type ProposalOutcome, type Step } from "./proposal.ts";
-import type { RingManagerProtocol } from "./protocol.ts";
+import type { RingManagerProtocol } from "./ring_protocol.ts";
 import type { Ring } from "./ring.ts";
 import { encodeRing } from "./ring_codec.ts";
 

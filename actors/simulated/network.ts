@@ -14,7 +14,7 @@ import {
   SIMULATED_DOMAIN,
 } from "../runtime/environment.ts";
 import type { Events, Process } from "./events.ts";
-import { type Lane, type LinkFaults, Links, NO_DETAIL, type SeenMessage } from "./links.ts";
+import { type Lane, type LinkFaults, Links, NO_DETAIL, type SeenMessage } from "./wires.ts";
 import type { SimulatedRandom } from "./random.ts";
 import { never, Stream } from "./stream.ts";
 

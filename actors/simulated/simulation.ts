@@ -18,7 +18,7 @@ import { macrotask } from "../runtime/real/clock.ts";
 import { SimulatedClock } from "./clock.ts";
 import { DiskFaults, SimulatedDisk } from "./disk.ts";
 import { Events, Process } from "./events.ts";
-import type { SeenMessage } from "./links.ts";
+import type { SeenMessage } from "./wires.ts";
 import { SimulatedNetwork } from "./network.ts";
 import { SimulatedRandom } from "./random.ts";
 

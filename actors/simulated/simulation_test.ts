@@ -7,7 +7,7 @@ import {
   assertThrows,
 } from "../runtime/testing/assert.ts";
 import { Events } from "./events.ts";
-import type { SeenMessage } from "./links.ts";
+import type { SeenMessage } from "./wires.ts";
 import { type LogLine, Simulation } from "./simulation.ts";
 import { echoWorkload } from "./testing/echo.ts";
 

@@ -8,7 +8,7 @@
 import { crc32c } from "../runtime/crc32c.ts";
 import { type Connection, type Endpoint, NetworkError } from "../runtime/environment.ts";
 import type { Events, Process } from "./events.ts";
-import type { Detail, Lane, Links, Travelling } from "./links.ts";
+import type { Detail, Lane, Links, Travelling } from "./wires.ts";
 
 /** How many bytes one end of a connection may write before the other end has read any of them. */
 const WINDOW_BYTES = 256 * 1024;

@@ -6,7 +6,7 @@ import { type Context, EXIT } from "../command.ts";
 import { inOrder } from "../in_order.ts";
 import { connectTo, isRequestFailure } from "../node_client.ts";
 import { Progress } from "../progress.ts";
-import { Records } from "./records.ts";
+import { Records } from "./workload_records.ts";
 import { type Measured, measuredOf, type Report } from "./report.ts";
 import { Streams } from "./streams.ts";
 import { type Letter, senderOf, type Stage, WORKLOADS } from "./workloads.ts";

@@ -6,7 +6,7 @@
 import { partitionOf } from "../../actors/ring_manager/ring.ts";
 import type { Random } from "../../actors/runtime/environment.ts";
 import { isRequestFailure, type NodeClient } from "../node_client.ts";
-import type { Records } from "./records.ts";
+import type { Records } from "./workload_records.ts";
 import type { Send } from "./streams.ts";
 
 export type Letter = "a" | "b" | "c" | "d" | "e" | "f";

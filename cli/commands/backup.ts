@@ -5,7 +5,7 @@
  */
 
 import type { BackupOutcome } from "../../actors/operator/backups.ts";
-import type { RingView } from "../../actors/operator/protocol.ts";
+import type { RingView } from "../../actors/operator/operator_protocol.ts";
 import { command, type Context, EXIT, JSON_FLAG, show, WHERE } from "../command.ts";
 import { toggled } from "../flags.ts";
 import { sleep } from "../local_node.ts";

@@ -5,7 +5,7 @@ import { Load, type Tally } from "../load.ts";
 import { freePorts, type LocalNode, settled, sleep, startNumbered } from "../local_node.ts";
 import type { NodeClient } from "../node_client.ts";
 import { type Paint, paint } from "../paint.ts";
-import { shownFound } from "./requests.ts";
+import { shownFound } from "./key_commands.ts";
 
 export const demo = command({
   name: "demo",

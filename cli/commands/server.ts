@@ -76,7 +76,7 @@ const FOUNDS =
 
 /** Whether the node has no data yet. Returns false for an unreadable directory; `Node.start` reports that error. */
 async function isNew(config: settings.Config, context: Context): Promise<boolean> {
-  const { isEmpty } = await import("../../actors/node/files.ts");
+  const { isEmpty } = await import("../../actors/node/directories.ts");
   const { disk } = await context.environment();
   try {
     return isEmpty(disk, settings.dataDirectory(config));

@@ -1,5 +1,5 @@
-import type { HintStoreStatus } from "../../actors/handoff/protocol.ts";
-import type { NodeStatus } from "../../actors/operator/protocol.ts";
+import type { HintStoreStatus } from "../../actors/handoff/handoff_protocol.ts";
+import type { NodeStatus } from "../../actors/operator/operator_protocol.ts";
 import type { BudgetStatus } from "../../actors/repair/budget.ts";
 import type { EngineStats } from "../../storage/engine.ts";
 import { command, JSON_FLAG, show, WHERE } from "../command.ts";
@@ -9,7 +9,7 @@ import * as kind from "../kinds.ts";
 import { connectTo } from "../node_client.ts";
 import { brief, counted, duration, type Paint, size, table } from "../paint.ts";
 import { exitCodeOf, showVerdict, VERDICT_EXIT } from "./health.ts";
-import { movesInWords } from "./membership.ts";
+import { movesInWords } from "./member_commands.ts";
 
 export const status = command({
   name: "status",

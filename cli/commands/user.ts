@@ -1,4 +1,4 @@
-import type { AccessStatus, UserChange } from "../../actors/access/protocol.ts";
+import type { AccessStatus, UserChange } from "../../actors/access/access_protocol.ts";
 import { ROLES } from "../../actors/access/users.ts";
 import { answer, command, CommandError, type Context, EXIT, JSON_FLAG, show, WHERE } from "../command.ts";
 import { defaulted, optional, type Values } from "../flags.ts";

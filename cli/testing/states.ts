@@ -1,7 +1,7 @@
 /** The state of a small cluster, for tests of the commands that show it. */
 
 import type { Overview } from "../../actors/operator/overview.ts";
-import type { ClusterState, NodeStatus } from "../../actors/operator/protocol.ts";
+import type { ClusterState, NodeStatus } from "../../actors/operator/operator_protocol.ts";
 import type { Verdict } from "../../actors/operator/verdict.ts";
 
 /** Three members. */

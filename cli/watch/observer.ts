@@ -1,8 +1,8 @@
 /** Asks a member for an overview of the cluster, again and again. If it does not answer, other members are asked. */
 
-import { History, type News } from "../../actors/operator/history.ts";
+import { History, type News } from "../../actors/operator/recent_news.ts";
 import { messageOf, type Overview } from "../../actors/operator/overview.ts";
-import type { MovesView } from "../../actors/operator/protocol.ts";
+import type { MovesView } from "../../actors/operator/operator_protocol.ts";
 import type { Clock } from "../../actors/runtime/environment.ts";
 import { sleep } from "../../actors/runtime/periodic.ts";
 import type { Context } from "../command.ts";

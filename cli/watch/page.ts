@@ -1,10 +1,10 @@
 /** Pure functions that format the output of `denamo watch`: a full-screen page, or single lines. */
 
 import { showVerdict } from "../commands/health.ts";
-import { clusterInWords, liveness } from "../commands/views.ts";
+import { clusterInWords, liveness } from "../commands/view_commands.ts";
 import { brief, chart, clip, counted, duration, type Paint, size, table, width, wrap } from "../paint.ts";
-import { movesInWords } from "../commands/membership.ts";
-import type { History } from "../../actors/operator/history.ts";
+import { movesInWords } from "../commands/member_commands.ts";
+import type { History } from "../../actors/operator/recent_news.ts";
 import type { Terminal } from "../terminal.ts";
 import type { Look } from "./observer.ts";
 

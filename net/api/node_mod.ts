@@ -20,9 +20,9 @@
 export { CONFLICT_POLICIES, type ConflictPolicy } from "../../actors/objects/conflicts.ts";
 export { Node, type NodeOptions, VERSION } from "../node.ts";
 export { type EngineName, ENGINES } from "../../storage/engines.ts";
-export type { AccessStatus, UserChange, UserOutcome } from "../../actors/access/protocol.ts";
+export type { AccessStatus, UserChange, UserOutcome } from "../../actors/access/access_protocol.ts";
 export type { Role, User } from "../../actors/access/users.ts";
-export type { CoordinatorStatus, Failure } from "../../actors/coordinator/protocol.ts";
+export type { CoordinatorStatus, Failure } from "../../actors/coordinator/coordinator_protocol.ts";
 export type { Liveness } from "../../actors/gossiper/rumour.ts";
 export type { Explanation, ReplicaExplanation } from "../../actors/operator/explain_answer.ts";
 export type { BackupBegun, BackupOutcome, BackupProgress } from "../../actors/operator/backups.ts";
@@ -35,7 +35,7 @@ export type {
   ReportedProblem,
   Sample,
 } from "../../actors/operator/overview.ts";
-export type { HintStoreStatus, HintTarget } from "../../actors/handoff/protocol.ts";
+export type { HintStoreStatus, HintTarget } from "../../actors/handoff/handoff_protocol.ts";
 export type {
   ItemsRequest,
   Listed,
@@ -44,7 +44,7 @@ export type {
   ListedKey,
   ListRequest,
   Place,
-} from "../../actors/listing/protocol.ts";
+} from "../../actors/listing/listing_protocol.ts";
 export type { ActorId, NodeId } from "../../actors/objects/ids.ts";
 export type {
   ActorStatus,
@@ -63,15 +63,15 @@ export type {
   PreviewRequest,
   RingView,
   VotesOutcome,
-} from "../../actors/operator/protocol.ts";
-export type { Refusal } from "../../actors/ring_manager/protocol.ts";
+} from "../../actors/operator/operator_protocol.ts";
+export type { Refusal } from "../../actors/ring_manager/ring_protocol.ts";
 export type { Help, Problem, ProblemCode, Severity, Verdict } from "../../actors/operator/verdict.ts";
 export type { PartitionHealth, RepairStatus } from "../../actors/repair/anti_entropy.ts";
 export type { BudgetSettings, BudgetStatus } from "../../actors/repair/budget.ts";
 export type { CollectionStatus } from "../../actors/repair/collection_core.ts";
 export type { CopyStatus } from "../../actors/repair/refiller.ts";
-export type { Rounds, RoundsReport } from "../../actors/replica_store/collection.ts";
-export type { ReplicaStoreStatus } from "../../actors/replica_store/protocol.ts";
+export type { Rounds, RoundsReport } from "../../actors/replica_store/collection_rounds.ts";
+export type { ReplicaStoreStatus } from "../../actors/replica_store/store_protocol.ts";
 export type { TreeStatus } from "../../actors/replica_store/tree_protocol.ts";
 export type { MoveReport, MoveReports } from "../../actors/ring_manager/moves.ts";
 export type { Move } from "../../actors/ring_manager/plan.ts";

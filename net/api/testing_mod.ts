@@ -50,7 +50,7 @@ export { Cluster, type ClusterOptions } from "../cluster/cluster.ts";
 export type { SimulatedClock } from "../../actors/simulated/clock.ts";
 export type { DiskFaults, DiskOperation, DiskSnapshot, SimulatedDisk } from "../../actors/simulated/disk.ts";
 export type { Process, Scheduled } from "../../actors/simulated/events.ts";
-export type { LinkFaults, SeenMessage, Travelling } from "../../actors/simulated/links.ts";
+export type { LinkFaults, SeenMessage, Travelling } from "../../actors/simulated/wires.ts";
 export type { Trouble } from "../cluster/nemesis.ts";
 export type { SimulatedNetwork, SocketFaults } from "../../actors/simulated/network.ts";
 export type { SimulatedRandom } from "../../actors/simulated/random.ts";

@@ -14,7 +14,7 @@
  * flight.
  */
 
-import type { RingView } from "../../actors/operator/protocol.ts";
+import type { RingView } from "../../actors/operator/operator_protocol.ts";
 import { partitionOf } from "../../actors/ring_manager/ring.ts";
 import type { Clock, Timer } from "../../actors/runtime/environment.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
@@ -28,7 +28,7 @@ import { Links } from "./links.ts";
 import { adminCall, type Call, Pending } from "./pending.ts";
 import { remaining } from "../wire/control_codec.ts";
 import type { Frame } from "../wire/frame.ts";
-import { DONE, FAILED, GOT } from "../wire/messages/requests.ts";
+import { DONE, FAILED, GOT } from "../wire/messages/key_messages.ts";
 
 /** The answers to reads and writes. Each one raises the limit of requests under way on its connection (`Window`). */
 const COUNTED: ReadonlySet<number> = new Set([GOT.number, DONE.number, FAILED.number]);

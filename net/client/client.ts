@@ -1,6 +1,6 @@
-import type { GetSuccess, PutSuccess } from "../../actors/coordinator/protocol.ts";
-import type { Listed, ListedKey, Place } from "../../actors/listing/protocol.ts";
-import type { OperatorProtocol } from "../../actors/operator/protocol.ts";
+import type { GetSuccess, PutSuccess } from "../../actors/coordinator/coordinator_protocol.ts";
+import type { Listed, ListedKey, Place } from "../../actors/listing/listing_protocol.ts";
+import type { OperatorProtocol } from "../../actors/operator/operator_protocol.ts";
 import { decodeUtf8 } from "../../actors/runtime/bytes.ts";
 import type { AskKind, Body, Reply } from "../../actors/runtime/messages.ts";
 import { RealClock } from "../../actors/runtime/real/clock.ts";
@@ -25,7 +25,7 @@ import {
 } from "./client_options.ts";
 import { type ItemType, storedKeyOf } from "../../actors/objects/stored_key.ts";
 import { Items } from "./items.ts";
-import { Requests, type WriteOptions } from "./requests.ts";
+import { Requests, type WriteOptions } from "./client_requests.ts";
 import { type Merge, Verbs } from "./verbs.ts";
 import { secured } from "../wire/secured.ts";
 

@@ -1,4 +1,4 @@
-import type { GetOutcome, PutRequest } from "../../actors/coordinator/protocol.ts";
+import type { GetOutcome, PutRequest } from "../../actors/coordinator/coordinator_protocol.ts";
 import { concatBytes, encodeUtf8 } from "../../actors/runtime/bytes.ts";
 import { crc32c } from "../../actors/runtime/crc32c.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";

@@ -1,4 +1,4 @@
-import type { Failure, FailureCode } from "../../actors/coordinator/protocol.ts";
+import type { Failure, FailureCode } from "../../actors/coordinator/coordinator_protocol.ts";
 import type { AskErrorCode } from "../../actors/runtime/messages.ts";
 
 /** Why a call failed. Some codes come from nodes, the others from the client itself. */

@@ -1,4 +1,4 @@
-import type { GetSuccess, PutSuccess } from "../../actors/coordinator/protocol.ts";
+import type { GetSuccess, PutSuccess } from "../../actors/coordinator/coordinator_protocol.ts";
 import type { SiblingValue } from "../../actors/objects/object.ts";
 import { decodeUtf8 } from "../../actors/runtime/bytes.ts";
 import { type Outcome, resultOf } from "./errors.ts";

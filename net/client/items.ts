@@ -1,4 +1,4 @@
-import type { ItemsRequest, ListedItem, ListedItems } from "../../actors/listing/protocol.ts";
+import type { ItemsRequest, ListedItem, ListedItems } from "../../actors/listing/listing_protocol.ts";
 import { ITEM_TYPES, itemKeyOf, type ItemType } from "../../actors/objects/stored_key.ts";
 import { compareBytes } from "../../actors/runtime/bytes.ts";
 import {
@@ -14,8 +14,8 @@ import {
 } from "./client_options.ts";
 import { type Outcome, resultOf } from "./errors.ts";
 import { GetResult, type Written, written } from "./found.ts";
-import type { GetSuccess, PutSuccess } from "../../actors/coordinator/protocol.ts";
-import type { WriteOptions } from "./requests.ts";
+import type { GetSuccess, PutSuccess } from "../../actors/coordinator/coordinator_protocol.ts";
+import type { WriteOptions } from "./client_requests.ts";
 
 /** The methods that this file needs from the class in `verbs.ts`. Using the class as a type would make it public. */
 interface Verbs {

@@ -15,7 +15,7 @@ import type { ClientSettings } from "./client_core.ts";
 import { type ClientFailure, definitely } from "./errors.ts";
 import { BEAT_MS, FITNESS, Link } from "./link.ts";
 import type { Frame } from "../wire/frame.ts";
-import { ABOUT } from "../wire/messages/handshake.ts";
+import { ABOUT } from "../wire/messages/handshake_messages.ts";
 import type { Place } from "../../actors/gossiper/facts.ts";
 import { readMessage } from "../wire/messages/message.ts";
 

@@ -1,6 +1,11 @@
 /** Tests of how a client chooses nodes, and of what it does when a node fails, hangs or refuses. */
 
-import type { GetOutcome, GetRequest, PutOutcome, PutRequest } from "../../actors/coordinator/protocol.ts";
+import type {
+  GetOutcome,
+  GetRequest,
+  PutOutcome,
+  PutRequest,
+} from "../../actors/coordinator/coordinator_protocol.ts";
 import { toHex } from "../../actors/runtime/bytes.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../actors/runtime/testing/assert.ts";
 import { Simulation } from "../../actors/simulated/simulation.ts";

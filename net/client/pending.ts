@@ -1,4 +1,4 @@
-import type { OperatorProtocol } from "../../actors/operator/protocol.ts";
+import type { OperatorProtocol } from "../../actors/operator/operator_protocol.ts";
 import type { AskKind } from "../../actors/runtime/messages.ts";
 import type { Channel } from "../wire/channel.ts";
 import type { Frame } from "../wire/frame.ts";

@@ -1,6 +1,6 @@
 /** Validates arguments of requests, in the client and again in the node. Each function returns null, or the failure. */
 
-import type { Failure } from "../../actors/coordinator/protocol.ts";
+import type { Failure } from "../../actors/coordinator/coordinator_protocol.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import { isContentType } from "../../actors/objects/object.ts";
 import { readStoredKey } from "../../actors/objects/stored_key.ts";

@@ -3,7 +3,7 @@
  * temporary error is retried until its deadline. A failed call resolves to its failure, and does not throw.
  */
 
-import type { GetSuccess, PutSuccess } from "../../actors/coordinator/protocol.ts";
+import type { GetSuccess, PutSuccess } from "../../actors/coordinator/coordinator_protocol.ts";
 import {
   type ItemsRequest,
   type Listed,
@@ -11,7 +11,7 @@ import {
   type ListRequest,
   MOST_LISTED,
   type Place,
-} from "../../actors/listing/protocol.ts";
+} from "../../actors/listing/listing_protocol.ts";
 import { storedKeyOf } from "../../actors/objects/stored_key.ts";
 import { toHex } from "../../actors/runtime/bytes.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
@@ -25,7 +25,7 @@ import {
   toBytes,
   type UpdateOptions,
 } from "./client_options.ts";
-import { type Requests, timeoutOf, type WriteOptions } from "./requests.ts";
+import { type Requests, timeoutOf, type WriteOptions } from "./client_requests.ts";
 import { validateTimeout } from "./validate.ts";
 import { type TurnKind, Turns } from "./turns.ts";
 

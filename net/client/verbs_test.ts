@@ -1,6 +1,6 @@
 /** Tests of the client's calls, such as `set` and `update`. Each test decides how the fake coordinators answer. */
 
-import type { GetOutcome, PutOutcome, PutRequest } from "../../actors/coordinator/protocol.ts";
+import type { GetOutcome, PutOutcome, PutRequest } from "../../actors/coordinator/coordinator_protocol.ts";
 import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
 import { crc32c } from "../../actors/runtime/crc32c.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../actors/runtime/testing/assert.ts";

@@ -16,7 +16,7 @@ import { Client } from "../client/client.ts";
 import type { ConnectOptions } from "../client/client_options.ts";
 import { type ClusterOptions, validateOptions } from "./cluster_options.ts";
 import { LEFT, Node, type NodeOptions, REMOVED } from "../node.ts";
-import type { NodeStatus } from "../../actors/operator/protocol.ts";
+import type { NodeStatus } from "../../actors/operator/operator_protocol.ts";
 import { Machine, SIMULATED_PATH } from "./machine.ts";
 import { Nemesis, type Trouble } from "./nemesis.ts";
 import { settingsOf } from "../../actors/node/options.ts";

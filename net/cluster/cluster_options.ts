@@ -1,6 +1,6 @@
 import { real } from "../../actors/runtime/shape.ts";
 import { type Fault, FAULT_KINDS, type FaultKind, faultShape } from "../../actors/simulated/faults.ts";
-import type { SeenMessage } from "../../actors/simulated/links.ts";
+import type { SeenMessage } from "../../actors/simulated/wires.ts";
 import type { LogLine } from "../../actors/simulated/simulation.ts";
 import type { ConnectOptions } from "../client/client_options.ts";
 import type { NodeOptions } from "../node.ts";

@@ -14,7 +14,7 @@ import type { Access } from "../../actors/access/access.ts";
 import type { User } from "../../actors/access/users.ts";
 import { decodeUtf8Strict } from "../../actors/runtime/bytes.ts";
 import type { Log } from "../../actors/runtime/environment.ts";
-import { type HttpRequest, refusal } from "./message.ts";
+import { type HttpRequest, refusal } from "./http_message.ts";
 
 export interface Admission {
   /** Whether the cluster is configured with a secret. If it is, every client has to log in. */

@@ -1,8 +1,8 @@
 import type { User } from "../../actors/access/users.ts";
 import { assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
-import { eventStream } from "./events.ts";
-import { json, type SendText } from "./message.ts";
+import { eventStream } from "./event_routes.ts";
+import { json, type SendText } from "./http_message.ts";
 import { route } from "./route.ts";
 import { type Asked, sender } from "./testing/api.ts";
 

@@ -12,10 +12,10 @@ import {
   ShapeError,
   text,
 } from "../../actors/runtime/shape.ts";
-import type { Requests } from "../requests.ts";
+import type { Requests } from "../port_requests.ts";
 import { readShownBytes } from "../shown_bytes.ts";
 import { contentTypeOf, contextOf, READ_TERMS, shownValues, termsOf, WRITE_TERMS } from "./key_routes.ts";
-import { type HttpRequest, NO_MEMORY, refusal, shownFailure } from "./message.ts";
+import { type HttpRequest, NO_MEMORY, refusal, shownFailure } from "./http_message.ts";
 import { JSON_BYTES, readJson } from "./node_routes.ts";
 import { type Route, route } from "./route.ts";
 import { answerOf, jsonOf, MOST_OPERATIONS } from "./openapi.ts";

@@ -1,28 +1,28 @@
 /** The actor `http`: answers the requests at the HTTP port. */
 
 import type { Access } from "../../actors/access/access.ts";
-import type { OperatorProtocol } from "../../actors/operator/protocol.ts";
+import type { OperatorProtocol } from "../../actors/operator/operator_protocol.ts";
 import type { ActorSpec } from "../../actors/runtime/actor.ts";
 import { cached, periodic } from "../../actors/runtime/periodic.ts";
 import { AskError } from "../../actors/runtime/messages.ts";
 import { ContextSeal } from "../native/context_seal.ts";
 import { parseAddress } from "../../actors/runtime/address.ts";
 import type { RequestFigures } from "../request_figures.ts";
-import { Requests } from "../requests.ts";
-import type { PortProtocol } from "../../actors/coordinator/protocol.ts";
+import { Requests } from "../port_requests.ts";
+import type { PortProtocol } from "../../actors/coordinator/coordinator_protocol.ts";
 import { type Admission, admit } from "./admission.ts";
 import { batchRoute } from "./batch_route.ts";
-import { overviewRoute, stateRoute, Watcher } from "./events.ts";
+import { overviewRoute, stateRoute, Watcher } from "./event_routes.ts";
 import type { HttpPort } from "./http_port.ts";
 import { keyRoutes } from "./key_routes.ts";
 import { listRoute } from "./list_route.ts";
 import { memberRoutes } from "./member_routes.ts";
-import { failed, type HttpAnswer, HttpError, type HttpRequest, json, refusal } from "./message.ts";
+import { failed, type HttpAnswer, HttpError, type HttpRequest, json, refusal } from "./http_message.ts";
 import { measureDelays, metricsText, nodeMetrics, portMetrics } from "./metrics.ts";
 import { monitoringRoutes } from "./monitoring_routes.ts";
 import { nodeRoutes, Operators } from "./node_routes.ts";
 import { openApi } from "./openapi.ts";
-import { pageRoutes } from "./page/files.ts";
+import { pageRoutes } from "./page/page_files.ts";
 import { readQuery, splitTarget } from "./parameters.ts";
 import { type Route, route, Routes } from "./route.ts";
 import { SlowRequests, slowRequestsRoute } from "./slow_requests.ts";

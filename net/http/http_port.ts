@@ -16,10 +16,10 @@ import { spareDescriptors } from "../../actors/runtime/real/descriptors.ts";
 import { guard } from "../../actors/runtime/real/guard.ts";
 import { RealNetwork } from "../../actors/runtime/real/network.ts";
 import { definitely } from "../client/errors.ts";
-import { clientOf, doubtIn, type HttpClient, requestOf, writeAnswer } from "./exchange.ts";
+import { clientOf, doubtIn, type HttpClient, requestOf, writeAnswer } from "./socket_exchange.ts";
 import { secureOptions, validate } from "./http_options.ts";
 import type { HttpOptions } from "../../actors/node/options.ts";
-import { failed, type HttpAnswer, HttpError, type HttpRequest, NO_MEMORY } from "./message.ts";
+import { failed, type HttpAnswer, HttpError, type HttpRequest, NO_MEMORY } from "./http_message.ts";
 import { ALIVE, ALIVE_PATH } from "./monitoring_routes.ts";
 
 type Socket = IncomingMessage["socket"];

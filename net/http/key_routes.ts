@@ -1,15 +1,15 @@
 /** The routes that read, write and delete one key. */
 
 import { storedKeyOf } from "../../actors/objects/stored_key.ts";
-import type { GetSuccess } from "../../actors/coordinator/protocol.ts";
+import type { GetSuccess } from "../../actors/coordinator/coordinator_protocol.ts";
 import { isContentType, type SiblingValue } from "../../actors/objects/object.ts";
 import { concatBytes, encodeUtf8, fromHex, toHex } from "../../actors/runtime/bytes.ts";
 import type { Random } from "../../actors/runtime/environment.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
-import { type PutTerms, refusalOf, type Requests } from "../requests.ts";
+import { type PutTerms, refusalOf, type Requests } from "../port_requests.ts";
 import { shownBytes } from "../shown_bytes.ts";
-import type { HttpAnswer, HttpRequest } from "./message.ts";
-import { accepts, failed, json, matches, refusal, tagOf } from "./message.ts";
+import type { HttpAnswer, HttpRequest } from "./http_message.ts";
+import { accepts, failed, json, matches, refusal, tagOf } from "./http_message.ts";
 import { flag, percentDecode, type ValuesOf, whole } from "./parameters.ts";
 import { type Call, type Content, type Route, route } from "./route.ts";
 import { jsonOf } from "./openapi.ts";

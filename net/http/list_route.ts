@@ -1,10 +1,10 @@
-import { MOST_LISTED, type Place } from "../../actors/listing/protocol.ts";
+import { MOST_LISTED, type Place } from "../../actors/listing/listing_protocol.ts";
 import { ITEM_TYPES } from "../../actors/objects/stored_key.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
-import type { Requests } from "../requests.ts";
+import type { Requests } from "../port_requests.ts";
 import { shownBytes } from "../shown_bytes.ts";
 import { TERMS } from "./key_routes.ts";
-import { failed, json } from "./message.ts";
+import { failed, json } from "./http_message.ts";
 import { bytes, text, whole } from "./parameters.ts";
 import { type Route, route } from "./route.ts";
 import { answerOf } from "./openapi.ts";

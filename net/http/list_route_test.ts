@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import type { ListRequest } from "../../actors/listing/protocol.ts";
+import type { ListRequest } from "../../actors/listing/listing_protocol.ts";
 import { ITEM_TYPES } from "../../actors/objects/stored_key.ts";
 import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";

@@ -3,9 +3,9 @@
  * Any member takes these requests, and passes them on to the node that has to act.
  */
 
-import type { MemberState, Planned, PreviewRequest } from "../../actors/operator/protocol.ts";
+import type { MemberState, Planned, PreviewRequest } from "../../actors/operator/operator_protocol.ts";
 import { parseAddress } from "../../actors/runtime/address.ts";
-import { json } from "./message.ts";
+import { json } from "./http_message.ts";
 import { MEMBER, type Operators } from "./node_routes.ts";
 import { flag, type Parameters, required, text, whole } from "./parameters.ts";
 import { type Call, type Route, route } from "./route.ts";

@@ -1,6 +1,6 @@
 /** The metrics of a node for Prometheus (https://prometheus.io/docs/instrumenting/exposition_formats/). */
 
-import type { NodeStatus } from "../../actors/operator/protocol.ts";
+import type { NodeStatus } from "../../actors/operator/operator_protocol.ts";
 import type { Clock } from "../../actors/runtime/environment.ts";
 import { Histogram, type RequestFigures } from "../request_figures.ts";
 

@@ -1,7 +1,7 @@
 /** The routes for monitoring tools. Everyone who can reach the port may use them. */
 
 import type { Verdict } from "../../actors/operator/verdict.ts";
-import { plain } from "./message.ts";
+import { plain } from "./http_message.ts";
 import { METRICS_TYPE } from "./metrics.ts";
 import { type Content, type Route, route } from "./route.ts";
 

@@ -1,14 +1,14 @@
 /** The HTTP routes that read or change the state of a node. They use the class `Operators` to ask that node. */
 
 import type { User } from "../../actors/access/users.ts";
-import type { MemberState, OperatorProtocol } from "../../actors/operator/protocol.ts";
-import type { Refusal } from "../../actors/ring_manager/protocol.ts";
+import type { MemberState, OperatorProtocol } from "../../actors/operator/operator_protocol.ts";
+import type { Refusal } from "../../actors/ring_manager/ring_protocol.ts";
 import type { ActorContext } from "../../actors/runtime/actor.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import type { AskKind, Body, Protocol, Reply } from "../../actors/runtime/messages.ts";
 import { askAt, askOperator } from "../operator_requests.ts";
 import { ADMIN_REQUESTS } from "../wire/messages/admin.ts";
-import { HttpError, type HttpRequest, json, refusal } from "./message.ts";
+import { HttpError, type HttpRequest, json, refusal } from "./http_message.ts";
 import { keyOf } from "./key_routes.ts";
 import { answerOf, jsonOf, MOST_OPERATIONS, type SCHEMAS } from "./openapi.ts";
 import { type Parameters, text, whole } from "./parameters.ts";

@@ -7,7 +7,7 @@
 
 import { decodeUtf8Strict } from "../../actors/runtime/bytes.ts";
 import { didYouMean } from "../client/suggest.ts";
-import { refusal } from "./message.ts";
+import { refusal } from "./http_message.ts";
 import type { Schema } from "./openapi.ts";
 
 export interface Parameter<T> {

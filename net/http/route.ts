@@ -2,7 +2,7 @@
 
 import type { User } from "../../actors/access/users.ts";
 import { didYouMean } from "../client/suggest.ts";
-import { type HttpAnswer, type HttpRequest, refusal } from "./message.ts";
+import { type HttpAnswer, type HttpRequest, refusal } from "./http_message.ts";
 import type { Parameters, ValuesOf } from "./parameters.ts";
 import type { Schema } from "./openapi.ts";
 

@@ -1,12 +1,12 @@
 /** Remembers the slowest requests of the last minutes, with the steps that each node took for them. */
 
-import type { OperatorProtocol } from "../../actors/operator/protocol.ts";
+import type { OperatorProtocol } from "../../actors/operator/operator_protocol.ts";
 import type { ActorContext } from "../../actors/runtime/actor.ts";
 import type { Protocol } from "../../actors/runtime/messages.ts";
 import type { Span } from "../../actors/runtime/tracing.ts";
 import { Client } from "../client/client.ts";
 import { DenamoError } from "../client/errors.ts";
-import { json } from "./message.ts";
+import { json } from "./http_message.ts";
 import { type Route, route } from "./route.ts";
 import { answerOf } from "./openapi.ts";
 

@@ -7,10 +7,10 @@ import type {
   GetOutcome,
   PutBody,
   PutOutcome,
-} from "../../actors/coordinator/protocol.ts";
+} from "../../actors/coordinator/coordinator_protocol.ts";
 import type { ActorContext } from "../../actors/runtime/actor.ts";
-import type { LeadProtocol } from "../../actors/lead/protocol.ts";
-import type { ListedItems } from "../../actors/listing/protocol.ts";
+import type { LeadProtocol } from "../../actors/lead/lead_protocol.ts";
+import type { ListedItems } from "../../actors/listing/listing_protocol.ts";
 import { decodeUtf8 } from "../../actors/runtime/bytes.ts";
 import { crc32c } from "../../actors/runtime/crc32c.ts";
 import type { Timer } from "../../actors/runtime/environment.ts";
@@ -19,17 +19,17 @@ import { Recent } from "../../actors/runtime/recent.ts";
 import type { Protocol, Ref } from "../../actors/runtime/messages.ts";
 import type { Traced } from "../../actors/runtime/tracing.ts";
 import type { Channel } from "../wire/channel.ts";
-import { writeOutcome } from "../wire/codec.ts";
+import { writeOutcome } from "../wire/wire_codec.ts";
 import type { Connections } from "./connections.ts";
 import { type Frame, WireError } from "../wire/frame.ts";
 import { ADMIN, ADMIN_REPLY, type AdminReply } from "../wire/messages/control.ts";
-import { PING, PONG } from "../wire/messages/handshake.ts";
+import { PING, PONG } from "../wire/messages/handshake_messages.ts";
 import { definitely } from "../client/errors.ts";
 import { askOperator } from "../operator_requests.ts";
-import { askLead, BAD_CONTEXT, refusalOf, sealedItems, STOPPING } from "../requests.ts";
+import { askLead, BAD_CONTEXT, refusalOf, sealedItems, STOPPING } from "../port_requests.ts";
 import { validateValue } from "../client/validate.ts";
 import { readMessage } from "../wire/messages/message.ts";
-import { GET, PUT } from "../wire/messages/requests.ts";
+import { GET, PUT } from "../wire/messages/key_messages.ts";
 import type { Ticket } from "../../actors/requests/tickets.ts";
 import { InFlight, Window } from "../wire/window.ts";
 

@@ -14,9 +14,16 @@ import { LIMITS } from "../../actors/runtime/limits.ts";
 import type { Address } from "../../actors/runtime/messages.ts";
 import { acceptAll } from "../accept.ts";
 import { Channel, reasonOf } from "../wire/channel.ts";
-import { EnvelopeCodec } from "../wire/codec.ts";
+import { EnvelopeCodec } from "../wire/wire_codec.ts";
 import { validateHello, validatePeer } from "../wire/handshake.ts";
-import { ABOUT, HELLO, type Hello, REFUSED, type Refused, WELCOME } from "../wire/messages/handshake.ts";
+import {
+  ABOUT,
+  HELLO,
+  type Hello,
+  REFUSED,
+  type Refused,
+  WELCOME,
+} from "../wire/messages/handshake_messages.ts";
 import type { About, Facts } from "../../actors/gossiper/facts.ts";
 import type { Version } from "../../actors/runtime/protocol_version.ts";
 import { readMessage } from "../wire/messages/message.ts";

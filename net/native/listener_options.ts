@@ -5,7 +5,7 @@ import type { NodeId } from "../../actors/objects/ids.ts";
 import type { Endpoint, Listener } from "../../actors/runtime/environment.ts";
 import type { Envelope, TellResult } from "../../actors/runtime/messages.ts";
 import type { RequestFigures } from "../request_figures.ts";
-import type { PortProtocol } from "../../actors/coordinator/protocol.ts";
+import type { PortProtocol } from "../../actors/coordinator/coordinator_protocol.ts";
 import type { ControlCodec } from "../wire/control_codec.ts";
 import type { About, Facts, NodeFacts } from "../../actors/gossiper/facts.ts";
 import { ListeningEnd, type SendTimes } from "../wire/sent_at.ts";

@@ -10,12 +10,12 @@ import { DenamoError } from "../client/errors.ts";
 import type { Frame } from "../wire/frame.ts";
 import { FrameReader } from "../wire/frame_reader.ts";
 import { FrameWriter } from "../wire/frame_writer.ts";
-import { ABOUT, HELLO, PING, PONG, REFUSED, WELCOME } from "../wire/messages/handshake.ts";
+import { ABOUT, HELLO, PING, PONG, REFUSED, WELCOME } from "../wire/messages/handshake_messages.ts";
 import { PROTOCOL_VERSION } from "../../actors/runtime/protocol_version.ts";
 import { listen } from "./listener.ts";
 import { type Message, readMessage, writeMessage } from "../wire/messages/message.ts";
-import { DONE, FAILED, GET, GOT, PUT } from "../wire/messages/requests.ts";
-import type { PutBody } from "../../actors/coordinator/protocol.ts";
+import { DONE, FAILED, GET, GOT, PUT } from "../wire/messages/key_messages.ts";
+import type { PutBody } from "../../actors/coordinator/coordinator_protocol.ts";
 import { Window } from "../wire/window.ts";
 import {
   addressOf,

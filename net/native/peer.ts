@@ -7,10 +7,10 @@ import { type Connection, NetworkError, type Timer } from "../../actors/runtime/
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import type { Envelope, Protocol } from "../../actors/runtime/messages.ts";
 import { Channel, reasonOf } from "../wire/channel.ts";
-import type { EnvelopeCodec } from "../wire/codec.ts";
+import type { EnvelopeCodec } from "../wire/wire_codec.ts";
 import { connectTo, greet, HandshakeRefused } from "../wire/greet.ts";
 import { validatePeer } from "../wire/handshake.ts";
-import { PING, PONG } from "../wire/messages/handshake.ts";
+import { PING, PONG } from "../wire/messages/handshake_messages.ts";
 import { readMessage } from "../wire/messages/message.ts";
 
 export interface PeerStatus {

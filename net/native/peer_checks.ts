@@ -3,7 +3,7 @@
  * faulty one could otherwise crash an actor, or make it store a record that nobody can read or deliver.
  */
 
-import type { PutRequest } from "../../actors/coordinator/protocol.ts";
+import type { PutRequest } from "../../actors/coordinator/coordinator_protocol.ts";
 import type { ReplicaRequest } from "../../actors/replica_store/key_requests.ts";
 import type { TreeProtocol } from "../../actors/replica_store/tree_protocol.ts";
 import { partitionOf } from "../../actors/ring_manager/ring.ts";

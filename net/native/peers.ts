@@ -23,7 +23,7 @@ import { LIMITS } from "../../actors/runtime/limits.ts";
 import { periodic } from "../../actors/runtime/periodic.ts";
 import type { Envelope, Transport } from "../../actors/runtime/messages.ts";
 import type { ControlCodec } from "../wire/control_codec.ts";
-import { EnvelopeCodec } from "../wire/codec.ts";
+import { EnvelopeCodec } from "../wire/wire_codec.ts";
 import { Peer, type PeerOptions, type PeerStatus } from "./peer.ts";
 
 export type PeersProtocol = {

@@ -1,5 +1,5 @@
 import type { ReplicaRead } from "../../actors/replica_store/key_requests.ts";
-import type { PutRequest } from "../../actors/coordinator/protocol.ts";
+import type { PutRequest } from "../../actors/coordinator/coordinator_protocol.ts";
 import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
 import type { Connection, Network } from "../../actors/runtime/environment.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
@@ -12,9 +12,9 @@ import type { NodeFacts } from "../../actors/gossiper/facts.ts";
 import { PROTOCOL_VERSION } from "../../actors/runtime/protocol_version.ts";
 import { ADMIN, CONTROL } from "../wire/messages/control.ts";
 import { READ, READ_ANSWER, WRITE } from "../wire/messages/replicas.ts";
-import { HELLO, REFUSED } from "../wire/messages/handshake.ts";
+import { HELLO, REFUSED } from "../wire/messages/handshake_messages.ts";
 import { type Message, readMessage } from "../wire/messages/message.ts";
-import { GET } from "../wire/messages/requests.ts";
+import { GET } from "../wire/messages/key_messages.ts";
 import {
   addressOf,
   cluster,

@@ -4,7 +4,7 @@
  * is ever sent to another node.
  */
 
-import { type Commands, container, keyless } from "./command.ts";
+import { type Commands, container, keyless } from "./resp_command.ts";
 import type { RedisPort } from "./redis_port.ts";
 import { bulk, fields, type Reply } from "./reply.ts";
 import type { Session } from "./session.ts";

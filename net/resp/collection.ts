@@ -10,7 +10,7 @@
  */
 
 import { type Change, type Expiry, expiryOf } from "../../actors/lead/change.ts";
-import { type ListedItems, MOST_LISTED } from "../../actors/listing/protocol.ts";
+import { type ListedItems, MOST_LISTED } from "../../actors/listing/listing_protocol.ts";
 import { youngest } from "../../actors/objects/conflicts.ts";
 import { int64In, unitsIn } from "../../actors/objects/decimal.ts";
 import type { SiblingValue } from "../../actors/objects/object.ts";

@@ -9,12 +9,12 @@ import {
   scanIn,
   SYNTAX_ERROR,
   word,
-} from "./command.ts";
+} from "./resp_command.ts";
 import type { SiblingValue } from "../../actors/objects/object.ts";
 import { Collection, type CollectionType, type Item } from "./collection.ts";
 import { gather, MOST_KEYS } from "./gather.ts";
 import { matches } from "./glob.ts";
-import { KeyOrder } from "./key_order.ts";
+import { KeyOrder } from "./task_order.ts";
 import { bulk, type Reply, ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
 

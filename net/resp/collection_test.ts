@@ -1,4 +1,4 @@
-import { MOST_LISTED } from "../../actors/listing/protocol.ts";
+import { MOST_LISTED } from "../../actors/listing/listing_protocol.ts";
 import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
 import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
 import { Collection } from "./collection.ts";

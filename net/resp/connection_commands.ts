@@ -12,7 +12,7 @@ import {
   keyless,
   SYNTAX_ERROR,
   word,
-} from "./command.ts";
+} from "./resp_command.ts";
 import { bulk, fields, Push, type Reply, ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
 

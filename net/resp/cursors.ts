@@ -7,7 +7,7 @@
  * listing goes back to the start of the partition. So a key may be returned twice, but is never left out.
  */
 
-import type { Place } from "../../actors/listing/protocol.ts";
+import type { Place } from "../../actors/listing/listing_protocol.ts";
 import type { Random } from "../../actors/runtime/environment.ts";
 import { Recent } from "../../actors/runtime/recent.ts";
 

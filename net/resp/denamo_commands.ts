@@ -2,7 +2,15 @@
 
 import { storedKeyOf } from "../../actors/objects/stored_key.ts";
 import { fromHex, toHex } from "../../actors/runtime/bytes.ts";
-import { type Arguments, type Commands, integerIn, reads, SYNTAX_ERROR, word, writes } from "./command.ts";
+import {
+  type Arguments,
+  type Commands,
+  integerIn,
+  reads,
+  SYNTAX_ERROR,
+  word,
+  writes,
+} from "./resp_command.ts";
 import { latin1 } from "./command_reader.ts";
 import { bulk, fields, type Reply, ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";

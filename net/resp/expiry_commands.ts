@@ -10,7 +10,7 @@ import {
   reads,
   word,
   writes,
-} from "./command.ts";
+} from "./resp_command.ts";
 import { expireKey, find } from "./contents.ts";
 import { latin1 } from "./command_reader.ts";
 import { ReplyError } from "./reply.ts";

@@ -1,7 +1,15 @@
 /** Commands for keys of any type. */
 
 import { equalBytes } from "../../actors/runtime/bytes.ts";
-import { ALL_KEYS, type Arguments, type Commands, reads, SYNTAX_ERROR, word, writes } from "./command.ts";
+import {
+  ALL_KEYS,
+  type Arguments,
+  type Commands,
+  reads,
+  SYNTAX_ERROR,
+  word,
+  writes,
+} from "./resp_command.ts";
 import { latin1 } from "./command_reader.ts";
 import { copyKey, find, removeKey } from "./contents.ts";
 import { gather } from "./gather.ts";

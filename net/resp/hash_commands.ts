@@ -12,7 +12,7 @@ import {
   scanning,
   writing,
 } from "./collection_commands.ts";
-import { type Arguments, type Commands, int64Argument } from "./command.ts";
+import { type Arguments, type Commands, int64Argument } from "./resp_command.ts";
 import { latin1 } from "./command_reader.ts";
 import { type Reply, ReplyError } from "./reply.ts";
 

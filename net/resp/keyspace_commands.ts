@@ -1,6 +1,6 @@
 /** Commands that look at all keys of the cluster. */
 
-import { type ListedKey, MOST_LISTED, type Place } from "../../actors/listing/protocol.ts";
+import { type ListedKey, MOST_LISTED, type Place } from "../../actors/listing/listing_protocol.ts";
 import { storedKeyOf } from "../../actors/objects/stored_key.ts";
 import { partitionOf } from "../../actors/ring_manager/ring.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
@@ -14,7 +14,7 @@ import {
   scanIn,
   SYNTAX_ERROR,
   word,
-} from "./command.ts";
+} from "./resp_command.ts";
 import { typeOf } from "./collection.ts";
 import { removeKey } from "./contents.ts";
 import { ARGUMENT_OVERHEAD_BYTES } from "./command_reader.ts";

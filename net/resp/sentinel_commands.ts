@@ -4,7 +4,7 @@
  * takes reads and writes. A node that cannot serve names no master, so the client goes on to a node that can.
  */
 
-import { type Commands, container, keyless } from "./command.ts";
+import { type Commands, container, keyless } from "./resp_command.ts";
 import { latin1 } from "./command_reader.ts";
 import type { RedisPort } from "./redis_port.ts";
 import { bulk, fields, type Reply, ReplyError } from "./reply.ts";

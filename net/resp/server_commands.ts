@@ -8,12 +8,12 @@ import {
   keyless,
   patternIn,
   word,
-} from "./command.ts";
+} from "./resp_command.ts";
 import { latin1 } from "./command_reader.ts";
 import { matches } from "./glob.ts";
 import { bulk, fields, type Reply, ReplyError } from "./reply.ts";
 import type { Session } from "./session.ts";
-import { COMMANDS, findCommand, groupOf } from "./table.ts";
+import { COMMANDS, findCommand, groupOf } from "./command_table.ts";
 import { REDIS_VERSION } from "./connection_commands.ts";
 
 /** The sections of INFO: their names and lines. */

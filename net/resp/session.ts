@@ -13,13 +13,13 @@ import type { User } from "../../actors/access/users.ts";
 import { type Connection, NetworkError } from "../../actors/runtime/environment.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import { gather, MOST_KEYS } from "./gather.ts";
-import { KeyOrder } from "./key_order.ts";
+import { KeyOrder } from "./task_order.ts";
 import { InFlight } from "../wire/window.ts";
 import { ARGUMENT_OVERHEAD_BYTES, CommandReader, ProtocolError } from "./command_reader.ts";
 import type { Server } from "./redis_port.ts";
 import { type Reply, ReplyError, ReplyWriter } from "./reply.ts";
 import { RequestFailed } from "./store.ts";
-import { type Call, findCommand } from "./table.ts";
+import { type Call, findCommand } from "./command_table.ts";
 
 /** A command that runs, or whose reply waits until earlier replies are sent. `reply` is undefined while it runs. */
 interface Place {

@@ -1,4 +1,4 @@
-import type { GetOutcome } from "../../actors/coordinator/protocol.ts";
+import type { GetOutcome } from "../../actors/coordinator/coordinator_protocol.ts";
 import { concatBytes, decodeUtf8 } from "../../actors/runtime/bytes.ts";
 import type { Connection } from "../../actors/runtime/environment.ts";
 import { macrotask } from "../../actors/runtime/real/clock.ts";

@@ -17,7 +17,7 @@ import {
   taken,
   writing,
 } from "./collection_commands.ts";
-import { ALL_KEYS, type Arguments, type Command, type Commands } from "./command.ts";
+import { ALL_KEYS, type Arguments, type Command, type Commands } from "./resp_command.ts";
 import { ARGUMENT_OVERHEAD_BYTES } from "./command_reader.ts";
 import { MOST_KEYS } from "./gather.ts";
 import { type Reply, ReplyError } from "./reply.ts";

@@ -1,7 +1,7 @@
 /** The order of a sorted set: by score, and then by the bytes of the members. Pure. */
 
 import { compareBytes } from "../../actors/runtime/bytes.ts";
-import { type Arguments, int64Argument, SYNTAX_ERROR, word } from "./command.ts";
+import { type Arguments, int64Argument, SYNTAX_ERROR, word } from "./resp_command.ts";
 import { latin1 } from "./command_reader.ts";
 import { ReplyError } from "./reply.ts";
 

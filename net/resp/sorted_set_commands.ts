@@ -18,7 +18,7 @@ import {
   taken,
   writing,
 } from "./collection_commands.ts";
-import { type Arguments, type Commands, SYNTAX_ERROR, word } from "./command.ts";
+import { type Arguments, type Commands, SYNTAX_ERROR, word } from "./resp_command.ts";
 import { latin1 } from "./command_reader.ts";
 import { gather } from "./gather.ts";
 import { bulk, Double, type Reply, ReplyError } from "./reply.ts";

@@ -1,6 +1,6 @@
 /** How commands read and write keys. If concurrent writes have left several values, clients get the youngest. */
 
-import type { Failure } from "../../actors/coordinator/protocol.ts";
+import type { Failure } from "../../actors/coordinator/coordinator_protocol.ts";
 import type { Change, Expiry } from "../../actors/lead/change.ts";
 import { youngest } from "../../actors/objects/conflicts.ts";
 import type { SiblingValue } from "../../actors/objects/object.ts";

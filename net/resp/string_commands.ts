@@ -13,7 +13,7 @@ import {
   SYNTAX_ERROR,
   word,
   writes,
-} from "./command.ts";
+} from "./resp_command.ts";
 import { latin1 } from "./command_reader.ts";
 import { expiryIn, isTimeOption } from "./expiry_commands.ts";
 import { gather } from "./gather.ts";

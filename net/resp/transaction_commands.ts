@@ -1,6 +1,6 @@
 /** Commands for transactions: MULTI and EXEC. They are not isolated: other clients may see a part of the changes. */
 
-import { type Commands, keyless } from "./command.ts";
+import { type Commands, keyless } from "./resp_command.ts";
 import { ReplyError } from "./reply.ts";
 
 export const TRANSACTIONS: Commands = {

@@ -9,8 +9,8 @@ import type {
   GetRequest,
   PutOutcome,
   PutRequest,
-} from "../../actors/coordinator/protocol.ts";
-import type { ReplicaStoreProtocol } from "../../actors/replica_store/protocol.ts";
+} from "../../actors/coordinator/coordinator_protocol.ts";
+import type { ReplicaStoreProtocol } from "../../actors/replica_store/store_protocol.ts";
 import { HASH_NAME, type Ring } from "../../actors/ring_manager/ring.ts";
 import type { Connection, Environment } from "../../actors/runtime/environment.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";

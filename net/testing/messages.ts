@@ -1,6 +1,6 @@
 import type { Message } from "../wire/messages/message.ts";
 import { ADMIN, ADMIN_REPLY, CONTROL, CONTROL_REPLY } from "../wire/messages/control.ts";
-import { ABOUT, HELLO, PING, PONG, REFUSED, WELCOME } from "../wire/messages/handshake.ts";
+import { ABOUT, HELLO, PING, PONG, REFUSED, WELCOME } from "../wire/messages/handshake_messages.ts";
 import {
   KEEP,
   READ,
@@ -10,7 +10,7 @@ import {
   WRITE,
   WRITE_ANSWER,
 } from "../wire/messages/replicas.ts";
-import { DONE, FAILED, GET, GOT, PUT } from "../wire/messages/requests.ts";
+import { DONE, FAILED, GET, GOT, PUT } from "../wire/messages/key_messages.ts";
 
 /** All messages. Their numbers are never reused: the number of a removed message moves to {@link RESERVED}. */
 export const MESSAGES: readonly Message<never>[] = [

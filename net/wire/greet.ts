@@ -12,7 +12,7 @@ import { Channel } from "./channel.ts";
 import { WireError } from "./frame.ts";
 import type { Facts, NodeFacts, ProcessStart } from "../../actors/gossiper/facts.ts";
 import { PROTOCOL_VERSION, type Version } from "../../actors/runtime/protocol_version.ts";
-import { HELLO, REFUSED, WELCOME } from "./messages/handshake.ts";
+import { HELLO, REFUSED, WELCOME } from "./messages/handshake_messages.ts";
 import { readMessage } from "./messages/message.ts";
 
 const SILENT = "the node hung up in the handshake; perhaps it has just stopped, " +

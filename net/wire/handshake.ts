@@ -3,7 +3,7 @@
  * intervals. All functions are pure.
  */
 
-import type { Hello, Refused } from "./messages/handshake.ts";
+import type { Hello, Refused } from "./messages/handshake_messages.ts";
 import type { Facts, NodeFacts } from "../../actors/gossiper/facts.ts";
 import type { Version } from "../../actors/runtime/protocol_version.ts";
 

@@ -4,11 +4,11 @@ import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
 import { MESSAGES } from "../testing/messages.ts";
 import { FrameReader } from "./frame_reader.ts";
 import { FrameWriter } from "./frame_writer.ts";
-import { REFUSAL_CODES } from "./messages/handshake.ts";
+import { REFUSAL_CODES } from "./messages/handshake_messages.ts";
 import { ADDED, PROTOCOL_VERSION } from "../../actors/runtime/protocol_version.ts";
 import { type Message, readMessage, writeMessage } from "./messages/message.ts";
-import { DONE, PUT } from "./messages/requests.ts";
-import { FAILURE_CODES, type PutBody } from "../../actors/coordinator/protocol.ts";
+import { DONE, PUT } from "./messages/key_messages.ts";
+import { FAILURE_CODES, type PutBody } from "../../actors/coordinator/coordinator_protocol.ts";
 
 /** Removes the padding that `deno fmt` adds to tables. */
 const TABLES = (text: string) => text.replaceAll(/ +/g, " ");

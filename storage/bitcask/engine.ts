@@ -27,7 +27,7 @@ import { type Journal, openJournal } from "../journal/journal.ts";
 import { READ_TRIES } from "../journal/reader.ts";
 import { appendStoreId, CHANGES_RECORD, newStoreId, REMOVED, type StoreId } from "../log_records.ts";
 import { OpenFiles } from "../open_files.ts";
-import { changeBytes, decodeRecord, dropOf, encodeChanges, isChange, NOTHING } from "./codec.ts";
+import { changeBytes, decodeRecord, dropOf, encodeChanges, isChange, NOTHING } from "./change_codec.ts";
 import { HINT_SUFFIX } from "./hint.ts";
 import { Hints } from "./hints.ts";
 import { InFlight } from "./in_flight.ts";

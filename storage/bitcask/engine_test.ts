@@ -6,7 +6,7 @@ import { EngineError } from "../engine.ts";
 import { openJournal } from "../journal/journal.ts";
 import { formatExample } from "../testing/format_example.ts";
 import { type SimulatedWorld, simulatedWorld, turnsWithReads } from "../testing/worlds.ts";
-import { CHANGE_HEADER_BYTES } from "./codec.ts";
+import { CHANGE_HEADER_BYTES } from "./change_codec.ts";
 import {
   assertWhole,
   changesOf,

@@ -12,7 +12,7 @@ import { encodeUtf8, equalBytes, u32At, u64At } from "../../actors/runtime/bytes
 import { checkFormat } from "../files.ts";
 import { SEGMENT_HEADER_BYTES } from "../journal/format.ts";
 import { STORE_ID_BYTES } from "../log_records.ts";
-import type { Content, Placed } from "./codec.ts";
+import type { Content, Placed } from "./change_codec.ts";
 
 export const HINT_SUFFIX = ".hint";
 export const HINT_HEADER_BYTES = 52;

@@ -5,7 +5,7 @@ import { crc32 } from "node:zlib";
 import { EngineError } from "../engine.ts";
 import { REMOVED } from "../log_records.ts";
 import { formatExample } from "../testing/format_example.ts";
-import type { Placed } from "./codec.ts";
+import type { Placed } from "./change_codec.ts";
 import { decodeHint, HINT_HEADER_BYTES, HintEncoder, hintEntries } from "./hint.ts";
 
 const SEGMENT = { number: 3, seed: 0xfedcba98, end: 4096 };

@@ -17,7 +17,7 @@ import type { JournalOptions, SegmentIdentity } from "../journal/options.ts";
 import { READ_TRIES } from "../journal/reader.ts";
 import { segmentPath } from "../journal/segments.ts";
 import type { StoreId } from "../log_records.ts";
-import { decodeRecord } from "./codec.ts";
+import { decodeRecord } from "./change_codec.ts";
 import { decodeHint, type Hint, HINT_HEADER_BYTES, HINT_SUFFIX, HintEncoder, hintEntries } from "./hint.ts";
 import { Keydir } from "./keydir.ts";
 

@@ -4,7 +4,7 @@ import fc from "fast-check";
 import { compareBytes, toHex } from "../../actors/runtime/bytes.ts";
 import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
 import { REMOVED } from "../log_records.ts";
-import { changeBytes, type Placed } from "./codec.ts";
+import { changeBytes, type Placed } from "./change_codec.ts";
 import { Keydir } from "./keydir.ts";
 
 /** The simple model: a Map whose keys are the partition and the key in hex. */

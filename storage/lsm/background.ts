@@ -15,7 +15,7 @@ import { EngineError } from "../engine.ts";
 import { compact, flush, isLogTooLong, shortenLog } from "./compaction.ts";
 import { type Job, jobTables, pickFully, pickJob } from "./pick.ts";
 import { lostPartitions, quarantine, salvage } from "./salvage.ts";
-import type { Tree } from "./tree.ts";
+import type { Tree } from "./lsm_tree.ts";
 import { LEVELS } from "./version.ts";
 
 /** When compaction has reached its rate limit (`LsmOptions.pace`), it waits this long before it checks again. */

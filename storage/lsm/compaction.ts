@@ -24,7 +24,7 @@ import { partitionOf } from "./table_key.ts";
 import { Table, tablePath } from "./table.ts";
 import { READ_AHEAD_BYTES, TableCursor } from "./table_cursor.ts";
 import { TableWriter } from "./table_writer.ts";
-import type { Tree } from "./tree.ts";
+import type { Tree } from "./lsm_tree.ts";
 import { type Changes, type Edit, sourcesOf, type TableMeta } from "./version.ts";
 
 /** Background work calls this from time to time. Resolves when the work may continue, and rejects when it must stop. */

@@ -31,7 +31,7 @@ import { Background } from "./background.ts";
 import { openTree } from "./open.ts";
 import type { LsmOptions } from "./options.ts";
 import { debtBytes } from "./pick.ts";
-import type { Tree } from "./tree.ts";
+import type { Tree } from "./lsm_tree.ts";
 import type { TableMeta } from "./version.ts";
 import { copyTree, verifyTree } from "./whole_store.ts";
 import { delayOf } from "./write_control.ts";

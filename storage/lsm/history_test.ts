@@ -7,7 +7,7 @@ import { type LsmEngine, openLsmEngine } from "./engine.ts";
 import type { Memtable } from "./memtable.ts";
 import { planted } from "./testing/planted.ts";
 import { TINY } from "./testing/tiny.ts";
-import { Tree } from "./tree.ts";
+import { Tree } from "./lsm_tree.ts";
 import type { Changes } from "./version.ts";
 import { Version } from "./version.ts";
 

@@ -22,7 +22,7 @@ import { Memtable } from "./memtable.ts";
 import { DEFAULTS, type LsmOptions } from "./options.ts";
 import { quarantine, salvage } from "./salvage.ts";
 import { readFooter, tablePath } from "./table.ts";
-import { Tree, walDirectory } from "./tree.ts";
+import { Tree, walDirectory } from "./lsm_tree.ts";
 import { firstEdit, type StoreId, type TableMeta, type Version } from "./version.ts";
 
 /** Open a store. Returns its state, and the damage that was removed, skipped or repaired. */

@@ -19,7 +19,7 @@ import { type Turn, writeTables } from "./compaction.ts";
 import { Merge } from "./cursor.ts";
 import { Table, tablePath } from "./table.ts";
 import { type Hole, READ_AHEAD_BYTES, TableCursor } from "./table_cursor.ts";
-import type { Tree } from "./tree.ts";
+import type { Tree } from "./lsm_tree.ts";
 import type { Edit, TableMeta, Version } from "./version.ts";
 
 export interface Salvaged extends Pick<Edit, "added" | "removed"> {

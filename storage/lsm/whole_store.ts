@@ -15,7 +15,7 @@ import { asEngineError } from "../files.ts";
 import { makeCopy } from "../journal/copy.ts";
 import { openManifest } from "./manifest.ts";
 import { Table, tablePath } from "./table.ts";
-import { type Tree, walDirectory } from "./tree.ts";
+import { type Tree, walDirectory } from "./lsm_tree.ts";
 import type { TableMeta } from "./version.ts";
 
 type OnProgress = (fraction: number) => void;

@@ -16,7 +16,7 @@ import { FrameReader } from "../../net/wire/frame_reader.ts";
 import { FrameWriter } from "../../net/wire/frame_writer.ts";
 import { type Message, readMessage, writeMessage } from "../../net/wire/messages/message.ts";
 import { READ, READ_ANSWER, WRITE } from "../../net/wire/messages/replicas.ts";
-import { GET, GOT, PUT } from "../../net/wire/messages/requests.ts";
+import { GET, GOT, PUT } from "../../net/wire/messages/key_messages.ts";
 import type { SyncPolicy } from "../../storage/engine.ts";
 import { openMemoryEngine } from "../../storage/memory/engine.ts";
 import { QuorumRig } from "./quorum_rig.ts";

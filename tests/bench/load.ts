@@ -8,7 +8,7 @@
  * its latency includes both. A `set` overwrites one of a few keys, whatever value it has.
  */
 
-import type { GetSuccess, PutSuccess } from "../../actors/coordinator/protocol.ts";
+import type { GetSuccess, PutSuccess } from "../../actors/coordinator/coordinator_protocol.ts";
 import { RealClock } from "../../actors/runtime/real/clock.ts";
 import { Slab } from "../../actors/runtime/slab.ts";
 import { Histogram } from "../../cli/bench/histogram.ts";

@@ -4,13 +4,13 @@
  */
 
 import { coordinator } from "../../actors/coordinator/coordinator.ts";
-import { COORDINATOR_CORE } from "../../actors/coordinator/core.ts";
-import type { CoordinatorProtocol, OriginProtocol } from "../../actors/coordinator/protocol.ts";
-import { Collection, NO_ROUNDS } from "../../actors/replica_store/collection.ts";
+import { COORDINATOR_CORE } from "../../actors/coordinator/coordinator_core.ts";
+import type { CoordinatorProtocol, OriginProtocol } from "../../actors/coordinator/coordinator_protocol.ts";
+import { Collection, NO_ROUNDS } from "../../actors/replica_store/collection_rounds.ts";
 import { REPLICA_STORE_CORE } from "../../actors/replica_store/options.ts";
 import { replicaStore } from "../../actors/replica_store/replica_store.ts";
 import type { Ring } from "../../actors/ring_manager/ring.ts";
-import type { RingManagerProtocol } from "../../actors/ring_manager/protocol.ts";
+import type { RingManagerProtocol } from "../../actors/ring_manager/ring_protocol.ts";
 import { crc32c } from "../../actors/runtime/crc32c.ts";
 import type { Ref } from "../../actors/runtime/messages.ts";
 import { type ActorSpec, ActorSystem } from "../../actors/runtime/mod.ts";

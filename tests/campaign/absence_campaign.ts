@@ -3,7 +3,7 @@
  * under the same address. The nodes are real processes, and are under load all the time.
  */
 
-import type { NodeStatus } from "../../actors/operator/protocol.ts";
+import type { NodeStatus } from "../../actors/operator/operator_protocol.ts";
 import { counted, duration, size } from "../../cli/paint.ts";
 import type { Terminal } from "../../cli/terminal.ts";
 import { until } from "../outside/harness.ts";

@@ -4,7 +4,7 @@
  * move than necessary.
  */
 
-import type { NodeStatus, Preview } from "../../actors/operator/protocol.ts";
+import type { NodeStatus, Preview } from "../../actors/operator/operator_protocol.ts";
 import { counted, duration, size } from "../../cli/paint.ts";
 import type { Terminal } from "../../cli/terminal.ts";
 import { Customers } from "./customers.ts";

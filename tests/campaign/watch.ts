@@ -3,7 +3,7 @@
  * status of the nodes.
  */
 
-import type { NodeStatus } from "../../actors/operator/protocol.ts";
+import type { NodeStatus } from "../../actors/operator/operator_protocol.ts";
 import { size } from "../../cli/paint.ts";
 import { Progress } from "../../cli/progress.ts";
 import type { Terminal } from "../../cli/terminal.ts";

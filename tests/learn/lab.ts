@@ -4,14 +4,14 @@
  */
 
 import { decodeObject } from "../../actors/objects/codec.ts";
-import type { Dot } from "../../actors/objects/clock.ts";
+import type { Dot } from "../../actors/objects/version_vector.ts";
 import type { ActorId, NodeId } from "../../actors/objects/ids.ts";
 import { decodeHint } from "../../actors/handoff/hint_record.ts";
 import { NODE_MEMORY_CORE } from "../../actors/node/stores.ts";
 import { REPLICA_STORE_CORE } from "../../actors/replica_store/options.ts";
 import { partitionOf } from "../../actors/ring_manager/ring.ts";
 import { decodeUtf8, encodeUtf8 } from "../../actors/runtime/bytes.ts";
-import type { SeenMessage } from "../../actors/simulated/links.ts";
+import type { SeenMessage } from "../../actors/simulated/wires.ts";
 import type { Simulation } from "../../actors/simulated/simulation.ts";
 import type { Client } from "../../net/client/client.ts";
 import { DenamoError } from "../../net/client/errors.ts";

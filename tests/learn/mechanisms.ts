@@ -1,7 +1,7 @@
 /** Naive solutions that several experiments use: nodes that repair nothing, and nodes that trust their clocks. */
 
 import { ReadQuorum } from "../../actors/coordinator/read_quorum.ts";
-import { compareDots } from "../../actors/objects/clock.ts";
+import { compareDots } from "../../actors/objects/version_vector.ts";
 import { decodeObject } from "../../actors/objects/codec.ts";
 import { createVersion, type StoredObject } from "../../actors/objects/object.ts";
 import { choice } from "../../cli/kinds.ts";

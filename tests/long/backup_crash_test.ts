@@ -18,8 +18,8 @@ import { type EngineName, ENGINES, storeDirectory } from "../../storage/engines.
 import { openEngine } from "../../storage/open.ts";
 import type { NodeJournal } from "../../actors/node/node_journal.ts";
 import { backUp, clearSnapshot } from "../../actors/node/backup.ts";
-import { missingFrom, readManifest } from "../../actors/node/manifest.ts";
-import { filesBelow, removeTree } from "../../actors/node/files.ts";
+import { missingFrom, readManifest } from "../../actors/node/backup_manifest.ts";
+import { filesBelow, removeTree } from "../../actors/node/directories.ts";
 import { beginCluster, openJournal, ringOf } from "../../actors/node/data_directory.ts";
 import { type Settings, settingsOf } from "../../actors/node/options.ts";
 import { Refused } from "../../actors/node/offline/directory.ts";

@@ -8,7 +8,7 @@ import { readHeader } from "../../storage/journal/segments.ts";
 import { Journal } from "../../storage/journal/journal.ts";
 import { Writer } from "../../storage/journal/writer.ts";
 import { type SimulatedWorld, simulatedWorld } from "../../storage/testing/worlds.ts";
-import { CHANGE_HEADER_BYTES, isChange, type PlacedChange } from "../../storage/bitcask/codec.ts";
+import { CHANGE_HEADER_BYTES, isChange, type PlacedChange } from "../../storage/bitcask/change_codec.ts";
 import { decodeHint, HINT_HEADER_BYTES } from "../../storage/bitcask/hint.ts";
 import {
   assertWhole,

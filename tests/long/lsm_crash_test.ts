@@ -9,7 +9,7 @@ import { Manifest } from "../../storage/lsm/manifest.ts";
 import type { Memtable } from "../../storage/lsm/memtable.ts";
 import { planted } from "../../storage/lsm/testing/planted.ts";
 import { TINY } from "../../storage/lsm/testing/tiny.ts";
-import { Tree } from "../../storage/lsm/tree.ts";
+import { Tree } from "../../storage/lsm/lsm_tree.ts";
 import type { Changes } from "../../storage/lsm/version.ts";
 
 /** Writes, removals and dropped partitions. They are so many that several levels are compacted. */

@@ -5,7 +5,7 @@
 
 import fc from "fast-check";
 import { assert, assertEquals, equal } from "../../actors/runtime/testing/assert.ts";
-import { EMPTY_CLOCK } from "../../actors/objects/clock.ts";
+import { EMPTY_CLOCK } from "../../actors/objects/version_vector.ts";
 import { createVersion, type StoredObject } from "../../actors/objects/object.ts";
 import { liveValues } from "../../actors/objects/testing/objects.ts";
 import { includes, merge } from "../../actors/objects/merge.ts";

@@ -3,8 +3,8 @@
  * mutant. For each history it writes a line of JSON: whether it passed, and which switches it has reached.
  */
 
-import { planOf } from "../sim/plan.ts";
-import { judge } from "../sim/verdict.ts";
+import { planOf } from "../sim/plans/plan.ts";
+import { judge } from "../sim/checkers/verdict.ts";
 import { takeReached } from "./switch.ts";
 
 /** One line of the output. */

@@ -2,13 +2,13 @@
 
 import { dirname } from "node:path";
 import { counted } from "../../cli/paint.ts";
-import { isFair, type Plan, planOf, type PlanOptions } from "./plan.ts";
-import { describePlan, writePlan } from "./plan_file.ts";
+import { isFair, type Plan, planOf, type PlanOptions } from "./plans/plan.ts";
+import { describePlan, writePlan } from "./plans/plan_file.ts";
 import type { Pool } from "./pool.ts";
-import { shrink } from "./shrink.ts";
-import { sizeOf } from "./simpler.ts";
+import { shrink } from "./plans/shrink.ts";
+import { sizeOf } from "./plans/simpler.ts";
 import { Totals } from "./report/summary.ts";
-import { failsAs, kindOf, type Verdict } from "./verdict.ts";
+import { failsAs, kindOf, type Verdict } from "./checkers/verdict.ts";
 
 /** The histories of a campaign. */
 export interface CampaignOptions {

@@ -10,9 +10,9 @@ import type { Engine } from "../../storage/engine.ts";
 import type { Ending, NodeView, ReplicaState, TreeState } from "./checkers/checkers.ts";
 import { contentOf } from "./checkers/ending_checkers.ts";
 import { untilExpired } from "./checkers/expired.ts";
-import type { History } from "./history.ts";
-import { typeOf } from "./key_types.ts";
-import type { Plan } from "./plan.ts";
+import type { History } from "./checkers/history.ts";
+import { typeOf } from "./plans/key_types.ts";
+import type { Plan } from "./plans/plan.ts";
 import { stringsOf } from "./redis_strings.ts";
 import { Caller, keysOf } from "./workload.ts";
 

@@ -19,14 +19,14 @@ import { FAULT_KINDS } from "../../actors/simulated/faults.ts";
 import { DEFAULT_ENGINE, ENGINES } from "../../storage/engines.ts";
 import { campaign, oneOfEach, shrinkFailure } from "./campaign.ts";
 import { faultTable } from "./report/fault_table.ts";
-import { KIND_NAMES, KINDS } from "./kinds.ts";
-import { type Plan, planOf, type PlanOptions } from "./plan.ts";
-import { describePlan, MOST_NODES, readPlan } from "./plan_file.ts";
+import { KIND_NAMES, KINDS } from "./plans/kinds.ts";
+import { type Plan, planOf, type PlanOptions } from "./plans/plan.ts";
+import { describePlan, MOST_NODES, readPlan } from "./plans/plan_file.ts";
 import { Pool } from "./pool.ts";
 import { Progress } from "../../cli/progress.ts";
 import { faultOfFile, type Looks, replay } from "./replay.ts";
 import { summarize } from "./report/summary.ts";
-import { kindOf, type Verdict } from "./verdict.ts";
+import { kindOf, type Verdict } from "./checkers/verdict.ts";
 import { keysOf } from "./workload.ts";
 
 const SEEDS = 1_000;

@@ -5,10 +5,10 @@ import { assert, assertEquals, assertMatch } from "../../actors/runtime/testing/
 import { type Fault, FAULT_KINDS } from "../../actors/simulated/faults.ts";
 import { shrinkFailure } from "./campaign.ts";
 import { main } from "./main.ts";
-import { callsOf, type Plan, planOf } from "./plan.ts";
-import { readPlan, writePlan } from "./plan_file.ts";
+import { callsOf, type Plan, planOf } from "./plans/plan.ts";
+import { readPlan, writePlan } from "./plans/plan_file.ts";
 import { Pool } from "./pool.ts";
-import { judge } from "./verdict.ts";
+import { judge } from "./checkers/verdict.ts";
 
 async function run(line: string[], files: Record<string, string> = {}) {
   const world = new World({ files });

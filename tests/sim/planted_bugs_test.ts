@@ -5,7 +5,7 @@
 
 import { createVersion } from "../../actors/objects/object.ts";
 import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
-import { planOf } from "./plan.ts";
+import { planOf } from "./plans/plan.ts";
 import { type Bug, HonestTwins, hunt, planFor, SEEDS, TORN } from "./planted/bug.ts";
 import { PLANTED, row } from "./planted/planted.ts";
 import { simulate } from "./scenario.ts";

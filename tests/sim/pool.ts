@@ -5,8 +5,8 @@
 
 import { eachLine } from "../../cli/local_node.ts";
 import { STOPS } from "../../cli/before_loading.ts";
-import type { Plan } from "./plan.ts";
-import { brokenOff, VERDICT, type Verdict } from "./verdict.ts";
+import type { Plan } from "./plans/plan.ts";
+import { brokenOff, VERDICT, type Verdict } from "./checkers/verdict.ts";
 
 /** Options of a {@link Pool}. */
 export interface PoolOptions {

@@ -2,9 +2,9 @@
 
 import { assert, assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
 import { STOPS } from "../../cli/before_loading.ts";
-import { callsOf, planOf } from "./plan.ts";
+import { callsOf, planOf } from "./plans/plan.ts";
 import { Pool } from "./pool.ts";
-import { kindOf, verdictOf } from "./verdict.ts";
+import { kindOf, verdictOf } from "./checkers/verdict.ts";
 import { simulate } from "./scenario.ts";
 
 const SMALL = { nodes: 3, ops: 12, faults: ["kill", "delay"] } as const;

@@ -5,7 +5,7 @@ import { LIMITS } from "../../actors/runtime/limits.ts";
 import { DenamoError } from "../../net/client/errors.ts";
 import type { Cluster } from "../../net/cluster/cluster.ts";
 import { type Answer, RedisClient } from "../../net/resp/testing/redis_client.ts";
-import type { Plan } from "./plan.ts";
+import type { Plan } from "./plans/plan.ts";
 
 /** The Redis port of every node. */
 export const REDIS_PORT = 6379;

@@ -3,12 +3,12 @@
 import { dirname } from "node:path";
 import type { LogLine } from "../../actors/simulated/simulation.ts";
 import type { Terminal } from "../../cli/terminal.ts";
-import { isFair, type Plan } from "./plan.ts";
-import { describePlan } from "./plan_file.ts";
+import { isFair, type Plan } from "./plans/plan.ts";
+import { describePlan } from "./plans/plan_file.ts";
 import { timelineOf, watch } from "./report/timeline.ts";
 import { drawTimeline } from "./report/timeline_html.ts";
 import { printTimeline } from "./report/timeline_text.ts";
-import { attempt, type Verdict } from "./verdict.ts";
+import { attempt, type Verdict } from "./checkers/verdict.ts";
 
 /** Printed for a plan that is not fair; see `isFair`. */
 const UNFAIR =

@@ -8,7 +8,7 @@ import { VOTED } from "../../actors/repair/mover.ts";
 import { decodeUtf8 } from "../../actors/runtime/bytes.ts";
 import { CRASHED } from "../../actors/runtime/cell.ts";
 import { FAULTS, MEMBERSHIP } from "../../actors/simulated/faults.ts";
-import type { SeenMessage } from "../../actors/simulated/links.ts";
+import type { SeenMessage } from "../../actors/simulated/wires.ts";
 import type { LogLine, Simulation } from "../../actors/simulated/simulation.ts";
 import type { Client } from "../../net/client/client.ts";
 import { Cluster, type ClusterOptions } from "../../net/cluster/cluster.ts";
@@ -18,10 +18,10 @@ import { check, type Ending, type Evidence, lateRetries, type Violation } from "
 import { Durability } from "./checkers/durability.ts";
 import { clockErrorOf } from "./checkers/expired.ts";
 import { CONNECT_MS, endingOf, indexOf, SETTLE_MS } from "./ending.ts";
-import { type Figure, figuresOf, joinsOf } from "./figures.ts";
-import { History, type Operation } from "./history.ts";
-import { withOneDown } from "./one_down.ts";
-import { PARTITIONS, type Plan } from "./plan.ts";
+import { type Figure, figuresOf, joinsOf } from "./report/figures.ts";
+import { History, type Operation } from "./checkers/history.ts";
+import { withOneDown } from "./checkers/one_down.ts";
+import { PARTITIONS, type Plan } from "./plans/plan.ts";
 import { REDIS_PORT, stringsOf } from "./redis_strings.ts";
 import { type Cores, smallNodes } from "./small_nodes.ts";
 import { Caller, work } from "./workload.ts";
@@ -57,7 +57,7 @@ export interface Report {
   readonly violations: readonly Violation[];
   /** How often each kind of fault was injected. */
   readonly injected: Readonly<Record<string, number>>;
-  /** Counts of other events: see `figures.ts`. */
+  /** Counts of other events: see `report/figures.ts`. */
   readonly figures: Readonly<Record<Figure, number>>;
   /** How many values a retry created again after they had been replaced: see `lateRetries` in `checkers.ts`. */
   readonly lateRetries: number;

@@ -10,7 +10,7 @@ import { RealTerminal } from "../../cli/terminal.ts";
 import { Cluster } from "../../net/cluster/cluster.ts";
 import { main } from "./main.ts";
 import { explainRun } from "./checkers/conviction.ts";
-import { planOf } from "./plan.ts";
+import { planOf } from "./plans/plan.ts";
 import { simulate } from "./scenario.ts";
 
 Deno.test("without faults, every call succeeds, and the same seed gives the same history", async () => {

@@ -14,7 +14,7 @@ import { NODE_MEMORY_CORE } from "../../actors/node/stores.ts";
 import type { Engine, ScanOptions } from "../../storage/engine.ts";
 import { withChanges } from "../../storage/testing/with_changes.ts";
 import type { EngineName } from "../../storage/engines.ts";
-import type { Plan } from "./plan.ts";
+import type { Plan } from "./plans/plan.ts";
 
 /**
  * The time between rounds of tombstone collection. Each round waits for the timeout of clients and {@link

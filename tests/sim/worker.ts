@@ -5,7 +5,7 @@
 
 import { eachLine } from "../../cli/local_node.ts";
 import { STOPS } from "../../cli/before_loading.ts";
-import { judge, VERDICT } from "./verdict.ts";
+import { judge, VERDICT } from "./checkers/verdict.ts";
 
 // Ignore Ctrl-C and SIGTERM. The parent process handles them, and ends this process.
 for (const signal of STOPS) Deno.addSignalListener(signal, () => {});

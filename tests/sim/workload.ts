@@ -7,9 +7,9 @@ import { decodeUtf8 } from "../../actors/runtime/bytes.ts";
 import type { Client } from "../../net/client/client.ts";
 import type { DeleteOptions, GetOptions, PutOptions } from "../../net/client/client_options.ts";
 import { DenamoError } from "../../net/client/errors.ts";
-import type { History, Operation } from "./history.ts";
-import { amountOf, PARENT, typeOf } from "./key_types.ts";
-import type { Plan, PlannedCall } from "./plan.ts";
+import type { History, Operation } from "./checkers/history.ts";
+import { amountOf, PARENT, typeOf } from "./plans/key_types.ts";
+import type { Plan, PlannedCall } from "./plans/plan.ts";
 import { REDIS_TIMEOUT_MS, type RedisStrings } from "./redis_strings.ts";
 
 /** The names of a plan's keys. */

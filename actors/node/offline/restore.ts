@@ -17,11 +17,11 @@
  */
 
 import type { Damage } from "../../../storage/engine.ts";
-import { type BackupManifest, MANIFEST, readManifest } from "../manifest.ts";
+import { type BackupManifest, MANIFEST, readManifest } from "../backup_manifest.ts";
 import type { Ring } from "../../ring_manager/ring.ts";
 import { errorMessage } from "../../runtime/supervisor.ts";
 import { namesIn } from "../../runtime/tree_disk.ts";
-import { contentsOf, copyFiles, type FileBelow, isEmpty, type OnProgress } from "../files.ts";
+import { contentsOf, copyFiles, type FileBelow, isEmpty, type OnProgress } from "../directories.ts";
 import { beginCluster } from "../data_directory.ts";
 import { Refused, type Tools } from "./directory.ts";
 import { verifyDirectory } from "./inspect.ts";

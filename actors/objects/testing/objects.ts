@@ -1,6 +1,6 @@
 /** Short ways to make clocks and to read objects, for tests. */
 
-import { type Clock, type Dot, EMPTY_CLOCK, withDot } from "../clock.ts";
+import { type Clock, type Dot, EMPTY_CLOCK, withDot } from "../version_vector.ts";
 import { type SiblingValue, type StoredObject, valueOf } from "../object.ts";
 
 /** Makes a clock that includes these writes, in any order, and all earlier writes of their actors. */

@@ -8,7 +8,7 @@
 
 import fc from "fast-check";
 import { crc32c } from "../../runtime/crc32c.ts";
-import { type Clock, EMPTY_CLOCK } from "../../objects/clock.ts";
+import { type Clock, EMPTY_CLOCK } from "../../objects/version_vector.ts";
 import { clockOf } from "../../objects/testing/objects.ts";
 import { createVersion, type StoredObject, type Write } from "../../objects/object.ts";
 import { merge } from "../../objects/merge.ts";

@@ -1,14 +1,14 @@
 /** Sends requests to routes without a server, and imitates the coordinator. */
 
 import type { User } from "../../../actors/access/users.ts";
-import type { GetOutcome, PutOutcome } from "../../../actors/coordinator/protocol.ts";
+import type { GetOutcome, PutOutcome } from "../../../actors/coordinator/coordinator_protocol.ts";
 import { decodeUtf8, encodeUtf8, toHex } from "../../../actors/runtime/bytes.ts";
 import { fake } from "../../../actors/runtime/testing/fake.ts";
 import { definitely } from "../../client/errors.ts";
-import { type PutTerms, refusalOf, type Requests } from "../../requests.ts";
+import { type PutTerms, refusalOf, type Requests } from "../../port_requests.ts";
 import type { Admission } from "../admission.ts";
 import { answerTo } from "../http_actor.ts";
-import { type HttpAnswer, type HttpRequest, refusal } from "../message.ts";
+import { type HttpAnswer, type HttpRequest, refusal } from "../http_message.ts";
 import { type Route, Routes } from "../route.ts";
 
 /** A value, and the number of the write that made it. */

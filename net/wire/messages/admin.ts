@@ -2,7 +2,7 @@
 
 import { MOST_PREFIXES, ROLES } from "../../../actors/access/users.ts";
 import { CONFLICT_POLICIES } from "../../../actors/objects/conflicts.ts";
-import type { OperatorProtocol } from "../../../actors/operator/protocol.ts";
+import type { OperatorProtocol } from "../../../actors/operator/operator_protocol.ts";
 import { LIMITS } from "../../../actors/runtime/limits.ts";
 import type { AskKind, Body, Kind } from "../../../actors/runtime/messages.ts";
 import {

@@ -9,7 +9,7 @@ import type { CleanerOptions } from "../../cleaner.ts";
 import { type Engine, EngineError } from "../../engine.ts";
 import { openJournal } from "../../journal/journal.ts";
 import { type SimulatedWorld, simulatedWorld } from "../../testing/worlds.ts";
-import { decodeRecord, type isChange, type PlacedChange } from "../codec.ts";
+import { decodeRecord, type isChange, type PlacedChange } from "../change_codec.ts";
 import { openBitcaskEngine } from "../engine.ts";
 
 /** The directory of the store. */

@@ -15,7 +15,7 @@ export const clocks = experiment({
   see: "The clock of node2 is slow, and the naive store drops the new address.",
   flags: { slow: defaulted(integer(0, 86_400), 600, "How many seconds the clock of node2 is behind") },
   files: [
-    ["actors/objects/clock.ts", "version vectors: who has seen what"],
+    ["actors/objects/version_vector.ts", "version vectors: who has seen what"],
     ["actors/objects/merge.ts", "which versions a merge keeps"],
   ],
   exercise:

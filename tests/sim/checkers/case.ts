@@ -1,7 +1,7 @@
 /** Prepares the evidence once for all checkers. */
 
-import type { Operation } from "../history.ts";
-import { amountsIn, typeOf } from "../key_types.ts";
+import type { Operation } from "./history.ts";
+import { amountsIn, typeOf } from "../plans/key_types.ts";
 import type { Evidence } from "./evidence.ts";
 import { KeyHistory } from "./key_history.ts";
 

@@ -1,7 +1,7 @@
 /** Checkers of what clients were told: invariants 1, 2 and 3, and the first halves of 6 and 7 (see `checkers.ts`). */
 
-import { describe, type Operation } from "../history.ts";
-import { typeOf } from "../key_types.ts";
+import { describe, type Operation } from "./history.ts";
+import { typeOf } from "../plans/key_types.ts";
 import type { Case } from "./case.ts";
 import type { Violation } from "./evidence.ts";
 import { type KeyHistory, NONE } from "./key_history.ts";

@@ -1,7 +1,7 @@
 /** Finds the calls that prove a violation, and the events that led to it. */
 
 import type { Violation } from "./checkers.ts";
-import { describe, type Operation } from "../history.ts";
+import { describe, type Operation } from "./history.ts";
 import type { Report } from "../scenario.ts";
 
 /** The evidence for a violation. */

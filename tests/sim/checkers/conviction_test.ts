@@ -2,8 +2,8 @@
 
 import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
 import type { Violation } from "./checkers.ts";
-import { describe, type Operation } from "../history.ts";
-import { planOf } from "../plan.ts";
+import { describe, type Operation } from "./history.ts";
+import { planOf } from "../plans/plan.ts";
 import type { Report } from "../scenario.ts";
 import { explainRun } from "./conviction.ts";
 

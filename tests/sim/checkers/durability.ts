@@ -18,7 +18,7 @@ import type { SimulatedDisk } from "../../../actors/simulated/disk.ts";
 import type { Change, Engine } from "../../../storage/engine.ts";
 import { withChanges } from "../../../storage/testing/with_changes.ts";
 import type { Violation } from "./checkers.ts";
-import { describe, type Operation } from "../history.ts";
+import { describe, type Operation } from "./history.ts";
 
 /** A place on a disk where some bytes were found. */
 interface Found {

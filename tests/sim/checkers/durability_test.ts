@@ -5,7 +5,7 @@ import { assertEquals } from "../../../actors/runtime/testing/assert.ts";
 import { Simulation } from "../../../actors/simulated/simulation.ts";
 import type { Engine } from "../../../storage/engine.ts";
 import { Durability } from "./durability.ts";
-import { History } from "../history.ts";
+import { History } from "./history.ts";
 
 /**
  * A node writes a record. Then it either reports that the record is durable, or it dies before that. In both cases

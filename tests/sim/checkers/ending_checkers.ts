@@ -4,7 +4,7 @@
  * more than the others.
  */
 
-import { describe } from "../history.ts";
+import { describe } from "./history.ts";
 import type { Case } from "./case.ts";
 import type { NodeView, ReplicaState, Violation } from "./evidence.ts";
 

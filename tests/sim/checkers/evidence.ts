@@ -1,6 +1,6 @@
 /** The input of the checkers and their findings. Both are plain data, so that a test can write them by hand. */
 
-import type { Operation } from "../history.ts";
+import type { Operation } from "./history.ts";
 
 /** The answers of a node about itself and its cluster, limited to the fields that are checked or counted. */
 export interface NodeView {

@@ -4,9 +4,9 @@ import { encodeUtf8 } from "../../../actors/runtime/bytes.ts";
 import type { FaultKind } from "../../../actors/simulated/faults.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { Cluster } from "../../../net/cluster/cluster.ts";
-import type { History } from "../history.ts";
-import { typeOf } from "../key_types.ts";
-import type { Plan } from "../plan.ts";
+import type { History } from "./history.ts";
+import { typeOf } from "../plans/key_types.ts";
+import type { Plan } from "../plans/plan.ts";
 import { keysOf } from "../workload.ts";
 
 /** Values with a longer time to live do not expire during a history. */

@@ -4,8 +4,8 @@ import { assertEquals } from "../../../actors/runtime/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { Cluster } from "../../../net/cluster/cluster.ts";
 import { untilExpired } from "./expired.ts";
-import type { History } from "../history.ts";
-import { planOf } from "../plan.ts";
+import type { History } from "./history.ts";
+import { planOf } from "../plans/plan.ts";
 
 Deno.test("the simulator's final check of expired keys repeats failed reads until they succeed (seed 1801610072)", async () => {
   let reads = 0;

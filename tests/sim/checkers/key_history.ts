@@ -17,8 +17,8 @@
  * show a write, and even `atMost` cannot explain why, the write is lost.
  */
 
-import type { Operation } from "../history.ts";
-import { type KeyType, typeOf } from "../key_types.ts";
+import type { Operation } from "./history.ts";
+import { type KeyType, typeOf } from "../plans/key_types.ts";
 import type { Evidence } from "./evidence.ts";
 
 /**

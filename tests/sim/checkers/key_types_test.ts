@@ -1,7 +1,7 @@
 /** Tests of the checkers: counters, items under a key, and strings whose time to live changes. */
 
 import { assertEquals } from "../../../actors/runtime/testing/assert.ts";
-import { amountOf, amountsIn } from "../key_types.ts";
+import { amountOf, amountsIn } from "../plans/key_types.ts";
 import { type Story, verdict } from "./testing/story.ts";
 
 const LOST = "an acknowledged write is lost";

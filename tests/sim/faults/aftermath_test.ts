@@ -5,7 +5,7 @@
 
 import { onPrepare } from "../../../actors/ring_manager/commit.ts";
 import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
-import type { Candidate } from "../../../actors/operator/protocol.ts";
+import type { Candidate } from "../../../actors/operator/operator_protocol.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { machine, onStage } from "../stage.ts";
 

@@ -6,8 +6,8 @@ import { LIMITS } from "../../../actors/runtime/limits.ts";
 import { Client } from "../../../net/client/client.ts";
 import type { DenamoError } from "../../../net/client/errors.ts";
 import { Node } from "../../../net/node.ts";
-import { withOneDown } from "../one_down.ts";
-import { planOf } from "../plan.ts";
+import { withOneDown } from "../checkers/one_down.ts";
+import { planOf } from "../plans/plan.ts";
 import { failureOf, machine, onStage, others, replicasOf } from "../stage.ts";
 
 for (const restarts of [false, true]) {

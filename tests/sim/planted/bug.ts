@@ -10,9 +10,9 @@
  */
 
 import type { Violation } from "../checkers/checkers.ts";
-import { type Plan, planOf, type PlanOptions } from "../plan.ts";
+import { type Plan, planOf, type PlanOptions } from "../plans/plan.ts";
 import { simulate, type SimulateOptions } from "../scenario.ts";
-import { cutOff } from "../simpler.ts";
+import { cutOff } from "../plans/simpler.ts";
 
 /** The substitutes that plant a bug, as options of `simulate`. */
 export type Plant = Pick<SimulateOptions, "cores" | "client" | "judgesTrees">;

@@ -12,7 +12,7 @@ import { decodeObject } from "../../../actors/objects/codec.ts";
 import type { ReadAnswer, WriteAnswer } from "../../../actors/replica_store/key_requests.ts";
 import type { NodeId } from "../../../actors/objects/ids.ts";
 import { toHex } from "../../../actors/runtime/bytes.ts";
-import type { CoordinatorCore } from "../../../actors/coordinator/core.ts";
+import type { CoordinatorCore } from "../../../actors/coordinator/coordinator_core.ts";
 import {
   ALL_WRITE,
   APART,

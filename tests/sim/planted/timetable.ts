@@ -7,7 +7,7 @@
  */
 
 import type { Fault, FaultKind } from "../../../actors/simulated/faults.ts";
-import type { Plan, PlannedCall } from "../plan.ts";
+import type { Plan, PlannedCall } from "../plans/plan.ts";
 
 /** A fault of one node. The unit of `amount` depends on the kind; see {@link Fault}. */
 export function fault(kind: FaultKind, node: number, atMs: number, lastsMs: number, amount = 0): Fault {

@@ -5,7 +5,7 @@
  */
 
 import { ReadQuorum } from "../../../actors/coordinator/read_quorum.ts";
-import { LISTING_CORE, type ListingCore } from "../../../actors/listing/core.ts";
+import { LISTING_CORE, type ListingCore } from "../../../actors/listing/listing_core.ts";
 import { withoutHistory } from "../../../actors/objects/history.ts";
 import {
   createVersion,
@@ -17,8 +17,8 @@ import { readStoredKey } from "../../../actors/objects/stored_key.ts";
 import { decodeTally, encodeTally } from "../../../actors/objects/tally_codec.ts";
 import type { ReplicaStoreCore } from "../../../actors/replica_store/options.ts";
 import { partitionOf } from "../../../actors/ring_manager/ring.ts";
-import type { KeyType } from "../key_types.ts";
-import type { PlannedCall } from "../plan.ts";
+import type { KeyType } from "../plans/key_types.ts";
+import type { PlannedCall } from "../plans/plan.ts";
 import { type Bug, type Plant, SHORT_MS, TWO_OF_THREE } from "./bug.ts";
 import { brittle, fault, withFaults } from "./timetable.ts";
 import { creating } from "./versions.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type Clock, type Dot, EMPTY_CLOCK, withDot } from "../../../actors/objects/clock.ts";
+import { type Clock, type Dot, EMPTY_CLOCK, withDot } from "../../../actors/objects/version_vector.ts";
 import { createVersion, type Sibling, type StoredObject } from "../../../actors/objects/object.ts";
 import { merge } from "../../../actors/objects/merge.ts";
 import { NONE } from "../../../actors/objects/replaced.ts";

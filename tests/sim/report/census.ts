@@ -5,7 +5,7 @@
 
 import { type Fault, type FaultKind, MEMBERSHIP } from "../../../actors/simulated/faults.ts";
 import type { Trouble } from "../../../net/cluster/nemesis.ts";
-import type { Plan } from "../plan.ts";
+import type { Plan } from "../plans/plan.ts";
 
 /** The kinds of faults that may coincide with a membership change, in groups. */
 export const GROUPS: Readonly<Record<string, readonly FaultKind[]>> = {

@@ -1,6 +1,6 @@
 import { assertEquals } from "../../../actors/runtime/testing/assert.ts";
 import { census, TRAITS } from "./census.ts";
-import { type Plan, planOf } from "../plan.ts";
+import { type Plan, planOf } from "../plans/plan.ts";
 
 const SEEDS = 400;
 

@@ -5,10 +5,10 @@
 
 import { counted, duration } from "../../../cli/paint.ts";
 import { FAULT_KINDS, type FaultKind } from "../../../actors/simulated/faults.ts";
-import { type Figure, FIGURES, HINT_FIGURES } from "../figures.ts";
-import { KIND_NAMES } from "../kinds.ts";
-import type { PlanOptions } from "../plan.ts";
-import { countOfKind, LATE_RETRIES, type Verdict } from "../verdict.ts";
+import { type Figure, FIGURES, HINT_FIGURES } from "./figures.ts";
+import { KIND_NAMES } from "../plans/kinds.ts";
+import type { PlanOptions } from "../plans/plan.ts";
+import { countOfKind, LATE_RETRIES, type Verdict } from "../checkers/verdict.ts";
 
 /**
  * With at least this many histories, it is no accident if something never happened. Even the rarest events occur in

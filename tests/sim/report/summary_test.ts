@@ -2,11 +2,11 @@
 
 import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testing/assert.ts";
 import { FAULT_KINDS } from "../../../actors/simulated/faults.ts";
-import { KIND_NAMES } from "../kinds.ts";
-import { planOf } from "../plan.ts";
-import { FIGURES } from "../figures.ts";
+import { KIND_NAMES } from "../plans/kinds.ts";
+import { planOf } from "../plans/plan.ts";
+import { FIGURES } from "./figures.ts";
 import { ENOUGH, summarize, Totals } from "./summary.ts";
-import { countOfKind, LATE_RETRIES, type Verdict } from "../verdict.ts";
+import { countOfKind, LATE_RETRIES, type Verdict } from "../checkers/verdict.ts";
 
 const UNSYNCED = ["unsynced-lost", "unsynced-torn", "unsynced-reordered"];
 const EVERYTHING: readonly string[] = [

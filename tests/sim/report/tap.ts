@@ -13,11 +13,11 @@
 import { decodeUtf8 } from "../../../actors/runtime/bytes.ts";
 import { crc32c } from "../../../actors/runtime/crc32c.ts";
 import { LIMITS } from "../../../actors/runtime/limits.ts";
-import type { SeenMessage } from "../../../actors/simulated/links.ts";
+import type { SeenMessage } from "../../../actors/simulated/wires.ts";
 import { type Frame, HEADER_BYTES, PREFIX_BYTES, TRACE_BYTES, WireError } from "../../../net/wire/frame.ts";
 import { FrameReader } from "../../../net/wire/frame_reader.ts";
 import { ADMIN, ADMIN_REPLY, CONTROL, CONTROL_REPLY } from "../../../net/wire/messages/control.ts";
-import { ABOUT, HELLO, PING, PONG, REFUSED, WELCOME } from "../../../net/wire/messages/handshake.ts";
+import { ABOUT, HELLO, PING, PONG, REFUSED, WELCOME } from "../../../net/wire/messages/handshake_messages.ts";
 import { type Message, readMessage } from "../../../net/wire/messages/message.ts";
 import {
   KEEP,
@@ -28,7 +28,7 @@ import {
   WRITE,
   WRITE_ANSWER,
 } from "../../../net/wire/messages/replicas.ts";
-import { DONE, FAILED, GET, GOT, PUT } from "../../../net/wire/messages/requests.ts";
+import { DONE, FAILED, GET, GOT, PUT } from "../../../net/wire/messages/key_messages.ts";
 
 /** The fate of a message on its way. */
 export type Fate =

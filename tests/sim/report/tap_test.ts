@@ -2,11 +2,11 @@ import fc from "fast-check";
 import { concatBytes, encodeUtf8 } from "../../../actors/runtime/bytes.ts";
 import { LIMITS } from "../../../actors/runtime/limits.ts";
 import { assert, assertEquals, assertNotEquals } from "../../../actors/runtime/testing/assert.ts";
-import type { SeenMessage, Travelling } from "../../../actors/simulated/links.ts";
+import type { SeenMessage, Travelling } from "../../../actors/simulated/wires.ts";
 import { MESSAGES } from "../../../net/testing/messages.ts";
 import { FrameWriter } from "../../../net/wire/frame_writer.ts";
 import { ADMIN, ADMIN_REPLY, CONTROL, CONTROL_REPLY } from "../../../net/wire/messages/control.ts";
-import { ABOUT, HELLO, PING, PONG, REFUSED, WELCOME } from "../../../net/wire/messages/handshake.ts";
+import { ABOUT, HELLO, PING, PONG, REFUSED, WELCOME } from "../../../net/wire/messages/handshake_messages.ts";
 import { PROTOCOL_VERSION } from "../../../actors/runtime/protocol_version.ts";
 import { type Message, writeMessage } from "../../../net/wire/messages/message.ts";
 import {
@@ -18,7 +18,7 @@ import {
   WRITE,
   WRITE_ANSWER,
 } from "../../../net/wire/messages/replicas.ts";
-import { DONE, FAILED, GET, GOT, PUT } from "../../../net/wire/messages/requests.ts";
+import { DONE, FAILED, GET, GOT, PUT } from "../../../net/wire/messages/key_messages.ts";
 import { READINGS, type Spoken, spokenIn } from "./tap.ts";
 
 function frameOf<T>(message: Message<T>, body: T, number = 0): Uint8Array<ArrayBuffer> {

@@ -4,11 +4,11 @@
  */
 
 import type { FaultKind } from "../../../actors/simulated/faults.ts";
-import type { SeenMessage } from "../../../actors/simulated/links.ts";
+import type { SeenMessage } from "../../../actors/simulated/wires.ts";
 import type { LogLine } from "../../../actors/simulated/simulation.ts";
 import type { Violation } from "../checkers/checkers.ts";
 import { convictionOf } from "../checkers/conviction.ts";
-import type { Operation } from "../history.ts";
+import type { Operation } from "../checkers/history.ts";
 import type { Report } from "../scenario.ts";
 import { READINGS, type Spoken, spokenIn } from "./tap.ts";
 import type {
@@ -35,7 +35,7 @@ export interface Watched {
  *
  * @example
  * ```ts
- * import { planOf } from "../plan.ts";
+ * import { planOf } from "../plans/plan.ts";
  * import { simulate } from "../scenario.ts";
  * import { timelineOf, watch } from "./timeline.ts";
  * import { printTimeline } from "./timeline_text.ts";

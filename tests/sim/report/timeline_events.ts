@@ -1,7 +1,7 @@
 /** The events of a timeline, as plain data. */
 
 import type { LogLine } from "../../../actors/simulated/simulation.ts";
-import type { Operation } from "../history.ts";
+import type { Operation } from "../checkers/history.ts";
 import type { Spoken } from "./tap.ts";
 
 /** The groups of messages. Each has a colour, a count, and a button that hides it. */

@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertThrows } from "../../../actors/runtime/testing/assert.ts";
-import { planOf } from "../plan.ts";
+import { planOf } from "../plans/plan.ts";
 import { simulate } from "../scenario.ts";
 import { timelineOf, watch } from "./timeline.ts";
 import type { TimelineEvent } from "./timeline_events.ts";

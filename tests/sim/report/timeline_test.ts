@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertNotEquals } from "../../../actors/runtime/testing/assert.ts";
 import { MESSAGES } from "../../../net/testing/messages.ts";
-import { planOf } from "../plan.ts";
+import { planOf } from "../plans/plan.ts";
 import { type Report, simulate } from "../scenario.ts";
 import { READINGS } from "./tap.ts";
 import { timelineOf, watch, type Watched } from "./timeline.ts";

@@ -3,7 +3,7 @@
  */
 
 import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
-import type { NodeStatus, PartitionsView } from "../../../actors/operator/protocol.ts";
+import type { NodeStatus, PartitionsView } from "../../../actors/operator/operator_protocol.ts";
 import type { NodeCores } from "../../../net/node.ts";
 import { machine, onStage, others, type Stage } from "../stage.ts";
 

@@ -3,7 +3,7 @@
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../actors/runtime/testing/assert.ts";
 import { partitionOf } from "../../../actors/ring_manager/ring.ts";
 import { encodeUtf8 } from "../../../actors/runtime/bytes.ts";
-import type { SeenMessage } from "../../../actors/simulated/links.ts";
+import type { SeenMessage } from "../../../actors/simulated/wires.ts";
 import { LIMITS } from "../../../actors/runtime/limits.ts";
 import { Client } from "../../../net/client/client.ts";
 import { Node } from "../../../net/node.ts";

@@ -2,11 +2,11 @@
 
 import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
 import type { NodeCores } from "../../../net/node.ts";
-import { planOf } from "../plan.ts";
+import { planOf } from "../plans/plan.ts";
 import { dropsEarly } from "../planted/rings.ts";
 import { simulate } from "../scenario.ts";
 import { machine, onStage } from "../stage.ts";
-import { down, isAtRest, joined, KEYS, newcomer, underLoad } from "../under_load.ts";
+import { down, isAtRest, joined, KEYS, newcomer, underLoad } from "./under_load.ts";
 
 for (const nodes of [2, 3]) {
   Deno.test(`a node that dies while joining a ${nodes}-node cluster can be force-removed, and no write is lost`, () =>

@@ -5,7 +5,7 @@ import { REFILLER_CORE } from "../../../actors/repair/refiller.ts";
 import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { machine, onStage, type Stage, statusOf } from "../stage.ts";
-import { isAtRest } from "../under_load.ts";
+import { isAtRest } from "./under_load.ts";
 import { WriteQuorum } from "../../../actors/coordinator/write_quorum.ts";
 import type { NodeCores } from "../../../net/node.ts";
 import { MOVER_CORE } from "../../../actors/repair/mover.ts";

@@ -1,7 +1,7 @@
 /** The keys of a whole cluster are listed, whatever happens to its nodes. */
 
 import { decodeUtf8 } from "../../../actors/runtime/bytes.ts";
-import { LISTING_CORE } from "../../../actors/listing/core.ts";
+import { LISTING_CORE } from "../../../actors/listing/listing_core.ts";
 import { NODE_MEMORY_CORE } from "../../../actors/node/stores.ts";
 import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";

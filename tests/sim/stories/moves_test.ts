@@ -3,7 +3,7 @@
 import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testing/assert.ts";
 import type { NodeCores } from "../../../net/node.ts";
 import { machine, onStage, type Stage } from "../stage.ts";
-import { isAtRest, joined, KEYS, newcomer, underLoad } from "../under_load.ts";
+import { isAtRest, joined, KEYS, newcomer, underLoad } from "./under_load.ts";
 
 Deno.test("FAULTS 55: if a node joins a cluster with data while clients write, nothing is lost, and no request fails", () =>
   onStage({ nodes: 3 }, async (stage) => {

@@ -3,7 +3,7 @@
 import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { machine, onStage, type Stage } from "../stage.ts";
-import { isAtRest } from "../under_load.ts";
+import { isAtRest } from "./under_load.ts";
 
 const cores = { collector: { everyMs: 500, waitMs: 2_000 } };
 const KEYS = Array.from({ length: 30 }, (_, n) => `k${n}`);

@@ -3,7 +3,7 @@
  * that the page gets what a real node would send.
  */
 
-import { History } from "../../../../actors/operator/history.ts";
+import { History } from "../../../../actors/operator/recent_news.ts";
 import { flowsOf, type Known, type NodeSummary, Reports } from "../../../../actors/operator/overview.ts";
 import { findProblems } from "../../../../actors/operator/problems.ts";
 import { WELL } from "../../../../actors/operator/testing/facts.ts";
@@ -12,7 +12,7 @@ import { claim } from "../../../../actors/ring_manager/claim.ts";
 import { type Change, type Move, movesBetween, plan } from "../../../../actors/ring_manager/plan.ts";
 import { createRing, type Member, type Ring } from "../../../../actors/ring_manager/ring.ts";
 import { SimulatedRandom } from "../../../../actors/simulated/random.ts";
-import { EVERY_MS, SAMPLES } from "../../events.ts";
+import { EVERY_MS, SAMPLES } from "../../event_routes.ts";
 
 /** A member stops `downMs` before now, and is back after `forMs`; without `forMs` it stays down. */
 export interface Absence {

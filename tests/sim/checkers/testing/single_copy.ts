@@ -9,7 +9,7 @@
  * show old values. A `lossy` store may forget writes that only one replica acknowledged.
  */
 
-import type { Operation } from "../../history.ts";
+import type { Operation } from "../history.ts";
 import type { Evidence } from "../evidence.ts";
 import { honestEnding } from "./story.ts";
 

@@ -5,8 +5,8 @@
 
 import { assertEquals } from "../../../../actors/runtime/testing/assert.ts";
 import { check } from "../checkers.ts";
-import type { Operation, Outcome } from "../../history.ts";
-import { PARENT } from "../../key_types.ts";
+import type { Operation, Outcome } from "../history.ts";
+import { PARENT } from "../../plans/key_types.ts";
 import type { Ending, Evidence, NodeView, ReplicaState } from "../evidence.ts";
 
 /** Properties of a call. All others have usual values. */

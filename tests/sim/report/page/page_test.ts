@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { assert, assertEquals, assertNotEquals } from "../../../../actors/runtime/testing/assert.ts";
-import { planOf } from "../../plan.ts";
+import { planOf } from "../../plans/plan.ts";
 import { simulate } from "../../scenario.ts";
 import { timelineOf, watch } from "../timeline.ts";
 import { drawTimeline } from "../timeline_html.ts";

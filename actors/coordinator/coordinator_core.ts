@@ -1,0 +1,23 @@
+/** The pure functions that make the decisions of the coordinator. Tests replace one of them to simulate a bug. */
+
+import { isStale } from "../replica_store/collection_rounds.ts";
+import { ownersOf, partitionOf, preferenceList } from "../ring_manager/ring.ts";
+import { nextCoordinator } from "./creation.ts";
+import { ReadQuorum } from "./read_quorum.ts";
+import { expiry, WriteQuorum } from "./write_quorum.ts";
+
+export const COORDINATOR_CORE = {
+  partitionOf,
+  preferenceList,
+  /** A moving partition has old and new owners. Returns the group that gets writes but does not serve reads. */
+  othersOf: (...of: Parameters<typeof ownersOf>): ReturnType<typeof ownersOf>["others"] =>
+    ownersOf(...of).others,
+  nextCoordinator,
+  expiry,
+  isStale,
+  readQuorum: (options: ConstructorParameters<typeof ReadQuorum>[0]): ReadQuorum => new ReadQuorum(options),
+  writeQuorum: (options: ConstructorParameters<typeof WriteQuorum>[0]): WriteQuorum =>
+    new WriteQuorum(options),
+};
+
+export type CoordinatorCore = typeof COORDINATOR_CORE;

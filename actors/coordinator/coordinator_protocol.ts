@@ -1,0 +1,297 @@
+/**
+ * The messages of the coordinator: requests from the listener and from other coordinators, and answers from replicas.
+ */
+
+import type { Address } from "../runtime/messages.ts";
+import type { Traced } from "../runtime/tracing.ts";
+import type { VersionAnswer } from "../replica_store/store_protocol.ts";
+import type { ReadAnswer, WriteAnswer } from "../replica_store/key_requests.ts";
+import type { NodeId } from "../objects/ids.ts";
+import type { Shown } from "../objects/conflicts.ts";
+import type { Liveness } from "../gossiper/rumour.ts";
+import type { Ring } from "../ring_manager/ring.ts";
+import type { HintFate } from "../handoff/handoff_protocol.ts";
+import type { Delivery } from "./delivery.ts";
+import { ADDED } from "../runtime/protocol_version.ts";
+import { isContentType } from "../objects/object.ts";
+import {
+  array,
+  checked,
+  constant,
+  flag,
+  hex,
+  type LaidOut,
+  noneAs,
+  nullable,
+  option,
+  optional,
+  published,
+  rest,
+  sentence,
+  since,
+  sized,
+  struct,
+  text,
+  u16,
+  u32,
+  u64,
+  u8,
+  word,
+} from "../runtime/binary.ts";
+import { LIMITS } from "../runtime/limits.ts";
+
+/** Why a request failed. The network protocol sends a code as its position in this list, so only append to the list. */
+export const FAILURE_CODES = [
+  /** Fewer than R replicas answered the read, or fewer than W acknowledged the write. */
+  "quorum-unmet",
+  /** The deadline passed. Unless `definite` is true, a write may have happened all the same. */
+  "timeout",
+  /** Refused before any work was done, because the node has too much to do. Try again later. */
+  "overloaded",
+  /** The context is damaged, or belongs to another key or cluster. */
+  "bad-context",
+  /** The key, the value, or the object with all siblings is larger than allowed. */
+  "too-large",
+  /** The key has the maximum number of siblings. Read it, merge the values, and write the result with the context. */
+  "too-many-siblings",
+  /** The request is invalid: R is more than N, the key is empty, the value does not match its CRC, and so on. */
+  "bad-request",
+  /** The ring is being changed. Try again. */
+  "ring-changing",
+  /** No owner of the key can take the request now, or the coordinator of this node is not running. */
+  "unavailable",
+  /** This node is stopping. The listener refuses the request before anything is done. Ask another node. */
+  "stopping",
+  /** The user does not have the right to do this. The listener refuses the request before anything is done. */
+  "forbidden",
+  /** An increment is impossible: the value or the amount is not a number, or the sum would be too large. */
+  "not-a-number",
+] as const;
+
+/** Why a request failed. */
+export type FailureCode = typeof FAILURE_CODES[number];
+
+/** A failed request. */
+export interface Failure {
+  /** Distinguishes a failure from a success. */
+  readonly ok: false;
+  /** The reason. */
+  readonly code: FailureCode;
+  /** The reason in words, for people. */
+  readonly message: string;
+  /** Whether the operation certainly did not happen. Always true for reads. */
+  readonly definite: boolean;
+  /** How many replicas succeeded. Only set if they were too few. */
+  readonly answered?: number;
+  /** How many replicas had to succeed. Only set if too few did. */
+  readonly needed?: number;
+}
+
+/** A read that met its quorum. If `values` is empty, the key does not exist. */
+export interface GetSuccess extends Shown {
+  /** Distinguishes a success from a failure. */
+  readonly ok: true;
+  /** The client sends this with its next write, which then replaces `values`. Empty if the key was never written. */
+  readonly context: Uint8Array;
+}
+
+/** A write that met its quorum. */
+export interface PutSuccess {
+  /** Distinguishes a success from a failure. */
+  readonly ok: true;
+  /**
+   * The client sends this context with its next write of the key. The next write then replaces the version just written
+   * and all versions that the client had read earlier. Siblings that the client has not read stay.
+   */
+  readonly context: Uint8Array;
+}
+
+export type GetOutcome = GetSuccess | Failure;
+/** The outcome of a write or delete. An increment is answered like a read: with the new number. */
+export type PutOutcome = PutSuccess | GetSuccess | Failure;
+
+/** The sender of a request, which gets the outcome. */
+export interface Origin {
+  /** The actor that sent the request, for example the listener of this node or the coordinator of another node. */
+  readonly origin: Address;
+  /** A number that the sender chooses. It is sent back with the outcome, so that the sender can find its request. */
+  readonly ticket: number;
+}
+
+/** The fields that the coordinator gets with every request, in addition to the request's body. */
+interface Received extends Origin, Traced {
+  /** Whether to wait until the deadline for nodes that do not answer. By default, they are given up after a second. */
+  readonly patient?: boolean;
+  /** The time at which the sender stops waiting, on the local monotonic clock. */
+  readonly deadline: number;
+  /** `host:port` of the client. Only set for a traced request of the native protocol. */
+  readonly client?: string;
+}
+
+export type GetRequest = Received & LaidOut<typeof getBody>;
+export type PutBody = LaidOut<typeof putBody>;
+export type PutRequest = Received & PutBody;
+/** The fields that reads and writes have in common. */
+export type ClientRequest = Received & Pick<PutBody, "key" | "sloppy">;
+
+/** Whether stand-ins may count in place of replicas that are away. If absent, the node's configuration decides. */
+const sloppy = option(16, 8);
+
+export const getBody = struct({
+  flags: u8,
+  sloppy,
+  /** How many replicas must answer; 0 means the configured R. */
+  r: u8,
+  key: rest,
+});
+
+/** A media type: one byte for the length, then the text. An empty text means that there is no media type. */
+const contentType = checked(
+  text(u8),
+  (type) => type === "" || isContentType(type),
+  "a content type that is not valid",
+);
+
+export const putBody = struct({
+  flags: u16,
+  sloppy,
+  /** Whether another coordinator forwarded the write to this node. If so, this node does not forward it again. */
+  forwarded: flag(4),
+  /** Whether the receiver of a forwarded write acts as a stand-in: it creates the version without owning the key. */
+  asStandIn: option(32),
+  /**
+   * Whether the write replaces every write that was acknowledged before it. To do this, the coordinator asks R replicas
+   * for their version vectors, and uses the merged vector as the context. The merged vector is sure to cover all
+   * acknowledged writes only if R + W > N and quorums are strict.
+   */
+  replace: option(256),
+  /**
+   * Whether this write was sent to another node before, which did not answer but may have executed it. If true, the
+   * coordinator first asks R replicas for the request id, and creates a new version only if none of them has it.
+   */
+  again: option(512),
+  /**
+   * If true, `value` is a decimal number, and the write adds it to the present value (`actors/objects/tally.ts`). Such
+   * a write is made at most once: if its outcome is unknown, no other node is asked to make it.
+   */
+  adds: option(1024),
+  /** How many replicas must acknowledge the write; 0 means the configured W. */
+  w: u8,
+  /** The id of the write. All retries of a write have the same id. */
+  requestId: hex(16),
+  /** The CRC-32C of `value`; 0 for a delete. */
+  crc32c: u32,
+  /** The value expires after this many milliseconds. If absent, `expiresMs` decides. */
+  ttlMs: optional(
+    64,
+    checked(u64, (ms) => ms >= 1 && ms <= LIMITS.ttlMs, `a time to live that is not 1 to ${LIMITS.ttlMs} ms`),
+  ),
+  /** When the value expires, in milliseconds since the Unix epoch. If this and `ttlMs` are absent, it never expires. */
+  expiresMs: optional(128, u64),
+  /** The media type of the value, as the client gave it. */
+  contentType: since(ADDED.types, optional(2048, contentType), undefined),
+  /**
+   * The time when the key's current value was written. Only set if this write changes the expiry time, or deletes an
+   * expired value. The new version keeps this timestamp, so that a concurrent write of a new value wins over it.
+   */
+  ageMs: since(ADDED.types, optional(4096, u64), undefined),
+  key: sized(u16),
+  /** The context that the client sent; null if it sent none. */
+  context: nullable(2, "follows", sized(u32)),
+  /** The value; null to delete the key. */
+  value: nullable(1, "null", rest),
+});
+
+export const getSuccess = published<GetSuccess>()(struct({
+  ok: constant(true),
+  /** The time of the latest delete is not sent. Only the Redis port needs it, and that port is in the same process. */
+  goneMs: constant<number | undefined>(undefined),
+  context: sized(u32),
+  values: array(
+    u32,
+    struct({
+      crc32c: u32,
+      writtenMs: u64,
+      expiresMs: noneAs(u64, undefined, Number.MAX_SAFE_INTEGER),
+      contentType: since(ADDED.types, noneAs(contentType, undefined, ""), undefined),
+      value: sized(u32),
+    }),
+  ),
+}));
+
+export const putSuccess = published<PutSuccess>()(struct({ ok: constant(true), context: rest }));
+
+export const failure = published<Failure>()(struct({
+  ok: constant(false),
+  code: word(FAILURE_CODES),
+  flags: u8,
+  definite: flag(1),
+  answered: optional(2, u8),
+  needed: optional(2, u8),
+  message: sentence,
+}));
+
+export type OriginProtocol = {
+  answer: [{ ticket: number; outcome: GetOutcome | PutOutcome }, void];
+};
+
+/** The messages of every actor that serves clients at a port. */
+export type PortProtocol = OriginProtocol & {
+  /** The node is stopping: accept nothing more. The reply is the number of answers that clients still wait for. */
+  drain: [Record<never, never>, { waiting: number }];
+  /** The coordinator has crashed, and has lost its requests. Answer them with a failure. */
+  abandoned: [Record<never, never>, void];
+};
+
+export type CoordinatorProtocol = OriginProtocol & {
+  /** Read a key. The coordinator sends the outcome with the message `answer`. */
+  get: [GetRequest, void];
+  /** Write or delete a key. The coordinator sends the outcome with the message `answer`. */
+  put: [PutRequest, void];
+  /** A replica's answer to `replica_store.read`. */
+  replicaRead: [{ ticket: number; replica: NodeId; answer: ReadAnswer }, void];
+  /** A replica has made some writes durable. `tickets` are the numbers that the coordinator gave these writes. */
+  stored: [{ tickets: readonly number[]; replica: NodeId }, void];
+  /** A replica's answer to `replica_store.write`. A success usually arrives as the message `stored` instead. */
+  replicaWrote: [{ ticket: number; replica: NodeId; answer: WriteAnswer }, void];
+  /** This node's replica store or hint store has created a version, or refused to. Never sent to a peer. */
+  created: [{ ticket: number; answer: VersionAnswer }, void];
+  /** The ring has changed. Never sent to a peer. */
+  ring: [{ ring: Ring }, void];
+  /**
+   * The connection to a member broke, or the member seems to be down. Messages may be lost. If `node` is this node, its
+   * replica store has restarted and has lost data. Never sent to a peer.
+   */
+  peerLost: [{ node: NodeId }, void];
+  /** The gossiper's view of a member has changed. Never sent to a peer. */
+  liveness: [{ node: NodeId; liveness: Liveness }, void];
+  /** Send a hint to its recipients, and return the result. Never sent to a peer. */
+  deliver: [Delivery, HintFate];
+  /** Check the deadlines of all requests. Sent by the coordinator's own timer. */
+  sweep: [Record<never, never>, void];
+  describe: [Record<never, never>, CoordinatorStatus];
+};
+
+/** The coordinator's part of the node's status report. All counters are 0 when the actor starts. */
+export interface CoordinatorStatus {
+  /** Requests under way. */
+  readonly inFlight: number;
+  /** Reads that succeeded. */
+  readonly gets: number;
+  /** Writes acknowledged. */
+  readonly puts: number;
+  /** Failed requests by failure code. */
+  readonly failures: Readonly<Record<string, number>>;
+  /** Writes that were forwarded to other coordinators. */
+  readonly forwarded: number;
+  /** How often a write was retried at another node, because the previous node did not create a version in time. */
+  readonly failovers: number;
+  /** How many stale replicas got the merged object after a read. */
+  readonly readRepairs: number;
+  /** How many stale replicas were not repaired after a read, because the background budget was spent or paused. */
+  readonly repairsLeft: number;
+  /** Objects that were sent to stand-ins, to be kept as hints. */
+  readonly hinted: number;
+  /** Writes that reached W only because stand-ins were counted. */
+  readonly sloppyPuts: number;
+}

@@ -1,0 +1,85 @@
+/**
+ * The manifest of a backup: the JSON file `backup.json` (`storage/FORMAT.md` has an example). It lists the files of the
+ * backup, so that a missing or truncated file is noticed. It is written last, so a backup without it is not complete.
+ */
+
+import { decodeUtf8, encodeUtf8 } from "../runtime/bytes.ts";
+import type { Disk } from "../runtime/environment.ts";
+import { hexId, integer, list, oneOf, optional, record, shape, type Shaped, text } from "../runtime/shape.ts";
+import { errorMessage } from "../runtime/supervisor.ts";
+import type { Damage } from "../../storage/engine.ts";
+import { ENGINES } from "../../storage/engines.ts";
+import { writeAll } from "../../storage/files.ts";
+import { filesBelow, writeFile } from "./directories.ts";
+
+export const MANIFEST = "backup.json";
+const FORMAT = 1;
+const MOST_FILES = 10_000_000;
+const SHORT = 4096;
+
+const manifest = record({
+  format: integer(FORMAT, FORMAT),
+  denamo: text(SHORT),
+  takenAt: text(SHORT),
+  node: hexId(16),
+  address: text(SHORT),
+  cluster: text(SHORT),
+  directory: optional(text(SHORT, 1)),
+  engine: oneOf(...ENGINES),
+  keys: integer(0),
+  files: list(record({ path: text(SHORT, 1), sizeBytes: integer(0) }), MOST_FILES),
+});
+
+export type BackupManifest = Shaped<typeof manifest>;
+export type NewManifest = Omit<BackupManifest, "format">;
+
+export async function writeManifest(disk: Disk, directory: string, contents: NewManifest): Promise<void> {
+  const json = encodeUtf8(`${JSON.stringify({ format: FORMAT, ...contents }, null, 2)}\n`);
+  await writeFile(disk, `${directory}/${MANIFEST}`, (file) => writeAll(file, [json], 0));
+}
+
+export function readManifest(disk: Disk, directory: string): BackupManifest {
+  const path = `${directory}/${MANIFEST}`;
+  if (!disk.exists(path)) {
+    throw new Error(`${directory} is not a backup, or the backup was not finished: it has no ${MANIFEST}`);
+  }
+  using file = disk.open(path);
+  const bytes = new Uint8Array(file.size());
+  file.read(bytes, 0);
+  let value: unknown;
+  try {
+    value = JSON.parse(decodeUtf8(bytes));
+  } catch {
+    throw new Error(`${path} is damaged: it is not JSON`);
+  }
+  const { format } = value as { readonly format?: unknown };
+  if (typeof format === "number" && format > FORMAT) {
+    throw new Error(
+      `${path} was written by a newer release: it has format ${format}, this release reads ${FORMAT}`,
+    );
+  }
+  try {
+    return shape(manifest, value);
+  } catch (error) {
+    throw new Error(`${path} is damaged: ${errorMessage(error)}`);
+  }
+}
+
+/** The files of a backup that are missing or have another length than its manifest says. Empty without a manifest. */
+export function missingFrom(disk: Disk, directory: string): Damage[] {
+  const path = `${directory}/${MANIFEST}`;
+  if (!disk.exists(path)) return [];
+  let listed: BackupManifest["files"];
+  try {
+    listed = readManifest(disk, directory).files;
+  } catch (error) {
+    return [{ kind: "corrupt", path, offset: 0, detail: errorMessage(error) }];
+  }
+  const there = new Map(filesBelow(disk, directory).map(({ path, sizeBytes }) => [path, sizeBytes]));
+  return listed.flatMap(({ path, sizeBytes }): Damage[] => {
+    const found = there.get(path);
+    if (found === sizeBytes) return [];
+    const detail = found === undefined ? "is missing" : `has ${found} bytes instead of ${sizeBytes}`;
+    return [{ kind: "corrupt", path: `${directory}/${path}`, offset: 0, detail }];
+  });
+}

@@ -1,0 +1,252 @@
+/** The questions and commands that people and tools send to a node. Replies are plain data, ready for JSON. */
+
+import type { ProcessFigures } from "../runtime/real/process.ts";
+import type { Span, TraceExportStatus } from "../runtime/tracing.ts";
+import type { AccessStatus, UserChange, UserOutcome } from "../access/access_protocol.ts";
+import type { ConflictPolicy } from "../objects/conflicts.ts";
+import type { BudgetSettings, BudgetStatus } from "../repair/budget.ts";
+import type { CopyStatus } from "../repair/refiller.ts";
+import type { CoordinatorStatus, Failure } from "../coordinator/coordinator_protocol.ts";
+import type { Liveness } from "../gossiper/rumour.ts";
+import type { ReplicaStoreStatus } from "../replica_store/store_protocol.ts";
+import type { NodeId } from "../objects/ids.ts";
+import type { PartitionHealth, RepairStatus } from "../repair/anti_entropy.ts";
+import type { RoundsReport } from "../replica_store/collection_rounds.ts";
+import type { CollectionStatus } from "../repair/collection_core.ts";
+import type { ItemsRequest, Listed, ListedItems, ListRequest } from "../listing/listing_protocol.ts";
+import type { HintStoreStatus } from "../handoff/handoff_protocol.ts";
+import type { Move } from "../ring_manager/plan.ts";
+import type { Refusal } from "../ring_manager/ring_protocol.ts";
+import type { Member } from "../ring_manager/ring.ts";
+import type { BackupBegun, BackupProgress } from "./backups.ts";
+import type { Explanation } from "./explain_answer.ts";
+import { type Overview, summaryShape } from "./overview.ts";
+import type { Verdict } from "./verdict.ts";
+import { type ProtocolOf, record } from "../runtime/shape.ts";
+
+/** A member, as this node sees it. */
+export type MemberState = Member & {
+  readonly liveness: Liveness;
+  readonly owns: number;
+  /** The number that the member raises to refute a suspicion. */
+  readonly incarnation: number;
+  /** The time since the last news of the member; 0 for this node itself. */
+  readonly silentMs: number;
+};
+
+/** The cluster as this node sees it: the answer to `clusterState`. */
+export type ClusterState = {
+  readonly cluster: string;
+  readonly clusterId: string;
+  readonly ring: { readonly epoch: number; readonly checksum: number };
+  /** The effective N, R and W, lowered if the cluster is too small. `sloppy`: whether sloppy quorums are on. */
+  readonly quorum: { readonly n: number; readonly r: number; readonly w: number; readonly sloppy: boolean };
+  readonly underReplicated: boolean;
+  readonly members: readonly MemberState[];
+};
+
+/** Answer to `ring`. `owners` has the owners of each partition in preference order, as indexes into `members`. */
+export type RingView = {
+  readonly epoch: number;
+  readonly checksum: number;
+  readonly members: readonly Member[];
+  readonly owners: readonly (readonly number[])[];
+};
+
+/** An actor in the node's status report. */
+export type ActorStatus = {
+  readonly name: string;
+  readonly restarts: number;
+  readonly waiting: number;
+  /** Messages that the actor has handled since the node started. */
+  readonly handled: number;
+  /** Messages that were refused because the mailbox was full. */
+  readonly refused: number;
+};
+
+/** The node's status report: the answer to `status`. */
+export type NodeStatus = {
+  readonly version: string;
+  readonly node: NodeId;
+  readonly address: string;
+  readonly directory: string;
+  readonly verdict: Verdict;
+  readonly uptimeMs: number;
+  /** How far the node's clock is ahead of most members' clocks; null if their time is unknown. */
+  readonly clockAheadMs: number | null;
+  /** The HTTP address that other machines can use without encryption; null if there is none. */
+  readonly openHttp: string | null;
+  /**
+   * `serving`, or a code for why the node does not serve normally: `draining`, `misplaced` (it belongs in another
+   * cluster), `joining`, `ring-changing`, `not-whole` (it may lack acknowledged writes), `moving`, `under-replicated`,
+   * `moved: …`, `full: …` or `poisoned: …` (a disk write or sync has failed).
+   */
+  readonly state: string;
+  readonly cluster: string;
+  readonly epoch: number;
+  readonly members: number;
+  readonly alive: number;
+  readonly underReplicated: boolean;
+  /** Whether the node may vote on ring changes. False if it may have forgotten an earlier vote through data loss. */
+  readonly votes: boolean;
+  readonly moves: MovesView | null;
+  readonly coordinator: CoordinatorStatus;
+  readonly store: ReplicaStoreStatus;
+  readonly background: BudgetStatus;
+  readonly repair: RepairStatus;
+  readonly copies: CopyStatus;
+  readonly collection: CollectionStatus;
+  readonly hints: HintStoreStatus;
+  readonly process: ProcessFigures | null;
+  readonly traces: TraceExportStatus | null;
+  readonly access: { readonly users: number; readonly ageMs: AccessStatus["ageMs"] };
+  /** Messages that were lost: to actors that do not exist, and to members that could not be reached. */
+  readonly messages: { readonly deadLetters: number; readonly lostToPeers: number };
+  readonly connections: { readonly clients: number; readonly peers: number };
+  readonly actors: readonly ActorStatus[];
+};
+
+/** The state of a partition. `digest` is the root hash of its hash tree; null while the tree is being built. */
+export type PartitionState = PartitionHealth & {
+  readonly keys: number | null;
+  readonly digest: string | null;
+};
+
+/** Answer to `partitions`. The partitions are sorted by number. */
+export type PartitionsView = { readonly epoch: number; readonly partitions: readonly PartitionState[] };
+
+/** The epoch of the ring for which a change was planned. If the ring has another epoch now, the change is refused. */
+export type Planned = { readonly epoch?: number };
+
+/** Answer to `join`. */
+export type JoinOutcome =
+  | { readonly ok: true; readonly epoch: number; readonly members: readonly Member[] }
+  | Refusal;
+
+/** A node that asks to join. The node is refused if its settings differ from the cluster's settings. */
+export type Candidate = Planned & {
+  readonly member: Member;
+  readonly cluster: string;
+  readonly partitions: number;
+  readonly conflicts: ConflictPolicy;
+  readonly n: number;
+  readonly hash: string;
+  readonly holdsData: boolean;
+  readonly replaces?: NodeId;
+  /** Whether the joining node is the first entry of its own seed list. Absent if it does not join through seeds. */
+  readonly isFirst?: boolean;
+};
+
+/** The outcome of a membership change. `partitions`: how many still have to move. */
+export type ChangeOutcome =
+  | { readonly ok: true; readonly epoch: number; readonly partitions: number }
+  | Refusal;
+
+/** Answer to `restoreVotes`: how many members may vote again now. */
+export type VotesOutcome = { readonly ok: true; readonly restored: number } | Refusal;
+
+/** A question about the effects of a membership change. */
+export type PreviewRequest = {
+  readonly kind: "join" | "leave" | "replace" | "force-remove";
+  /** The member that leaves. Null means the node that receives this request. Not used for `join`. */
+  readonly id: NodeId | null;
+  /** The node that joins. Null means the node that receives this request. */
+  readonly member: Member | null;
+  /** The address of a member to forward this request to. Null if the node that gets the request is a member itself. */
+  readonly known: string | null;
+};
+
+/** The effects of a membership change. */
+export type Preview = {
+  readonly ok: true;
+  readonly epoch: number;
+  readonly members: number;
+  readonly moves: readonly Move[];
+  /** How many bytes must be copied, approximately. */
+  readonly bytes: number;
+  readonly estimateMs: number;
+  /** Warnings for the user: drawbacks of the change, such as too few replicas, and anything that blocks it now. */
+  readonly violations: readonly string[];
+} | Refusal;
+
+/** The progress of a membership change. */
+export type MovesView = {
+  /** The epoch of the ring with which the change began. */
+  readonly since: number;
+  readonly joining: NodeId | null;
+  readonly leaving: NodeId | null;
+  readonly isGone: boolean;
+  readonly copying: number;
+  /** The number of partitions that are already copied, but whose owners do not all know the new ring yet. */
+  readonly settling: number;
+  /** How many bytes still have to be copied, approximately. */
+  readonly bytesLeft: number;
+  /** The members that the change waits for, because they are suspect or down. */
+  readonly away: readonly NodeId[];
+  /** How many hints the leaving member still has to hand over; null if unknown, or if no member leaves. */
+  readonly hintsLeft: number | null;
+};
+
+/** Answer to `admit`: the encoded new ring, and the cluster's progress in tombstone garbage collection. */
+export type AdmitOutcome =
+  | { readonly ok: true; readonly ring: Uint8Array; readonly collection: RoundsReport }
+  | Refusal;
+
+/** The questions and commands that the operator accepts from people, tools and other nodes. */
+export type OperatorProtocol = {
+  status: [Record<never, never>, NodeStatus];
+  /** Returns only the verdict on the node's health. This is less work for the node than `status`. */
+  health: [Record<never, never>, Verdict];
+  clusterState: [Record<never, never>, ClusterState];
+  overview: [Record<never, never>, Overview];
+  ring: [Record<never, never>, RingView];
+  partitions: [Record<never, never>, PartitionsView];
+  explain: [{ key: Uint8Array; timeoutMs: number }, Explanation];
+  /** Makes this node a member of the cluster to which the node at `known` belongs. */
+  join: [{ known: string } & Planned, JoinOutcome];
+  replace: [{ known: string; old: NodeId } & Planned, JoinOutcome];
+  /** Makes this node hand over its data and leave the cluster. */
+  leave: [Planned, ChangeOutcome];
+  /** Removes a member that will not come back. `alive`: removes the member even if this node considers it alive. */
+  forceRemove: [{ id: NodeId; alive?: boolean } & Planned, ChangeOutcome];
+  /** Cancels the running membership change. Partitions that have not moved yet stay with their old owners. */
+  cancel: [Record<never, never>, ChangeOutcome];
+  /** Lets members that were restored from a backup vote again: see `restore_votes.ts`. */
+  restoreVotes: [Record<never, never>, VotesOutcome];
+  preview: [PreviewRequest, Preview];
+  /** Sent by a node that wants to join this node's cluster. */
+  admit: [Candidate, AdmitOutcome];
+  /** Starts a backup to an empty or new directory on this node's machine. */
+  backup: [{ directory: string }, BackupBegun];
+  backupProgress: [{ number: number }, BackupProgress];
+  /** The steps of a traced request at this node, as far as the node remembers them. */
+  trace: [{ id: string }, readonly Span[]];
+  /** Lists keys of the cluster. A user gets only the keys that the user may read. */
+  keys: [ListRequest, Listed | Failure];
+  items: [ItemsRequest, ListedItems | Failure];
+  users: [Record<never, never>, AccessStatus];
+  changeUser: [UserChange, UserOutcome];
+  /** Returns the budget for background work. If `set` is not null, changes it until this node restarts. */
+  background: [{ set: BudgetSettings | null }, BudgetStatus];
+};
+
+export const OPERATOR_MESSAGES = {
+  /** Returns a short report about this node. */
+  summary: { body: record({}), reply: summaryShape },
+};
+
+/** All messages to the operator: from people and tools, from other members, and from this node. */
+export type OperatorActorProtocol = OperatorProtocol & ProtocolOf<typeof OPERATOR_MESSAGES> & {
+  /** End a vote on the next ring that has blocked client writes for too long. Never sent to a peer. */
+  inquire: [Record<never, never>, void];
+  /** Tells this single-node cluster that a node of another cluster has connected to it. Never sent to a peer. */
+  contacted: [{ known: string }, void];
+  /** Check whether this node's address still belongs to a member of another cluster. Sent by a timer. */
+  lookAgain: [Record<never, never>, void];
+  /** Ask again for the outcome of this node's request to join a cluster. Sent by a timer. */
+  askAgain: [{ waitMs: number }, void];
+  /** Ask the seeds for their cluster: see `seeds.ts`. Sent by a timer. */
+  seek: [{ waitMs: number }, void];
+  /** Check the state of the node: see `health.ts`. Sent by a timer. */
+  look: [Record<never, never>, void];
+};

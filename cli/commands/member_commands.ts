@@ -1,0 +1,207 @@
+import type { MovesView, Preview, PreviewRequest } from "../../actors/operator/operator_protocol.ts";
+import { answer, command, type Context, show, WHERE } from "../command.ts";
+import { required, toggled } from "../flags.ts";
+import * as kind from "../kinds.ts";
+import { sleep } from "../local_node.ts";
+import { accepted, connectTo, type NodeClient, refusal } from "../node_client.ts";
+import { brief, counted, duration, size } from "../paint.ts";
+import { Progress } from "../progress.ts";
+
+const CHANGE = {
+  plan: toggled("Show what would move, and which problems that would cause; change nothing"),
+  wait: toggled("Wait until everything has moved (on a terminal this is the default)"),
+};
+
+const POLL_MS = 300;
+
+/** Find a member by its address, by its id, or by the beginning of its id. Returns the id. */
+async function memberOf(client: NodeClient, name: string): Promise<string> {
+  const { members } = await client.admin("clusterState", {});
+  const found = members.filter(({ id, address }) => address === name || name !== "" && id.startsWith(name));
+  if (found.length === 1) return found[0]!.id;
+  const known = members.map(({ id, address }) => `${brief(id)} ${address}`).join(", ");
+  const why = found.length === 0 ? "is not a member" : `matches ${found.length} members, so give an id`;
+  throw refusal("not-a-member", `${name || '""'} ${why}; the members are ${known}`);
+}
+
+async function showPlan(
+  client: NodeClient,
+  context: Context,
+  change: Pick<PreviewRequest, "kind"> & Partial<PreviewRequest>,
+): Promise<void> {
+  const request = { id: null, member: null, known: null, ...change };
+  const preview = accepted(await client.admin("preview", request));
+  show({ json: false }, context, preview, planInWords);
+}
+
+function planInWords(preview: Extract<Preview, { ok: true }>): string {
+  const { epoch, members, moves, bytes, estimateMs, violations } = preview;
+  const receivers = Map.groupBy(moves, ({ to }) => to);
+  return [
+    `the cluster will have ${counted(members, "member")}; ${counted(moves.length, "transfer")} to make, ` +
+    `about ${size(bytes)}, about ${duration(estimateMs)} (planned at ring epoch ${epoch})`,
+    ...[...receivers].map(([to, some]) => `  ${brief(to)} receives ${counted(some.length, "partition")}`),
+    ...violations.map((violation) => `  ! ${violation}`),
+  ].join("\n") + "\n";
+}
+
+/** Print `Ok` and `fields`. With `--wait` or on a terminal, first wait until all partitions have moved. */
+async function finish(
+  flags: { readonly wait: boolean },
+  client: NodeClient,
+  context: Context,
+  fields: { readonly epoch?: number; readonly partitions?: number },
+  isLeaving = false,
+): Promise<void> {
+  if (flags.wait || context.terminal.watched) await untilMoved(client, context, isLeaving);
+  answer(context, { message: "Ok", ...fields });
+}
+
+/** Resolves when no membership change is in progress, or when a node that is leaving no longer answers. */
+async function untilMoved(client: NodeClient, { terminal }: Context, isLeaving: boolean): Promise<void> {
+  const progress = new Progress(terminal);
+  let most = 1;
+  while (true) {
+    const status = await client.admin("status", {}, isLeaving ? { timeoutMs: 1_000 } : {}).catch((error) => {
+      if (isLeaving) return null;
+      throw error;
+    });
+    const moves = status?.moves ?? null;
+    if (moves === null) break;
+    const left = moves.copying + moves.settling;
+    most = Math.max(most, left);
+    const paused = status?.background.isPaused ? ", paused at this node" : "";
+    progress.show(1 - left / most, movesInWords(moves) + paused);
+    await sleep(POLL_MS);
+  }
+  progress.clear();
+}
+
+/** Describe the progress of a membership change. `nameOf` returns the name of a member for people. */
+export function movesInWords(moves: MovesView, nameOf: (id: string) => string = brief): string {
+  const { joining, leaving, isGone, copying, settling, bytesLeft, hintsLeft, away } = moves;
+  const who = [
+    ...joining === null ? [] : [`${nameOf(joining)} joins`],
+    ...leaving === null ? [] : [`${nameOf(leaving)} ${isGone ? "is removed" : "leaves"}`],
+  ];
+  const left = copying + settling === 0
+    ? "everything has moved"
+    : `${counted(copying, "partition")} to copy, about ${size(bytesLeft)}, ${settling} being completed`;
+  const hints = hintsLeft === null || hintsLeft === 0 ? "" : `, ${counted(hintsLeft, "hint")} to hand over`;
+  const waiting = away.length === 0 ? "" : `, waiting for ${away.map(nameOf).join(", ")}`;
+  return `${who.length === 0 ? "the rest of a cancelled change" : who.join(", ")}: ${left}${hints}${waiting}`;
+}
+
+const JOIN_ADVICE = {
+  "address-taken": ": if that member has lost its disk, use denamo replace",
+};
+
+export const joinCluster = command({
+  name: "join-cluster",
+  summary: "Make the node at -p a member of the cluster that another node belongs to",
+  details:
+    "The node must be empty. A majority of the present members must agree, or all of them if the cluster has no\n" +
+    "data yet. Then the node is a member, and receives its share of the partitions while all members serve requests.",
+  examples: [
+    "join-cluster -p 3002 --known-cluster-node 127.0.0.1:3001",
+    "join-cluster -p 3004 --known-cluster-node 127.0.0.1:3001 --plan",
+  ],
+  flags: { ...WHERE, ...CHANGE, "known-cluster-node": required(kind.address, "Any member of the cluster") },
+  async run(flags, context) {
+    const known = flags["known-cluster-node"];
+    await using client = await connectTo(flags, context);
+    if (flags.plan) return await showPlan(client, context, { kind: "join", known });
+    const { epoch, members } = accepted(await client.admin("join", { known }), JOIN_ADVICE);
+    if (context.terminal.watched) {
+      context.terminal.err(`joined at ring epoch ${epoch}, ${members.length} members\n`);
+    }
+    await finish(flags, client, context, {});
+  },
+});
+
+export const leave = command({
+  name: "leave",
+  summary: "Make the node at -p hand over its partitions to the others, and leave the cluster",
+  details: "The node serves requests until it has handed over everything. Then its process ends.",
+  examples: ["leave -p 3003 --plan", "leave -p 3003 --wait"],
+  flags: { ...WHERE, ...CHANGE },
+  async run(flags, context) {
+    await using client = await connectTo(flags, context);
+    if (flags.plan) return await showPlan(client, context, { kind: "leave" });
+    const { epoch, partitions } = accepted(await client.admin("leave", {}));
+    await finish(flags, client, context, { epoch, partitions }, true);
+  },
+});
+
+/** Maps an error code to advice that is appended to the error message. */
+const REPLACE_ADVICE = {
+  "address-taken": ": name this member as the one to replace, and wait until status shows it as down",
+  "already-member": "; if status still shows a dead member, remove it with denamo force-remove",
+};
+
+export const replace = command({
+  name: "replace",
+  summary: "Let the empty node at -p take the place of a member whose disk or machine is lost",
+  details: "MEMBER is the member's address, its id, or the beginning of its id. The new node may have\n" +
+    "the member's address if the member is down.",
+  examples: ["replace 127.0.0.1:3003 -p 3004 --known-cluster-node 127.0.0.1:3001 --wait"],
+  words: ["MEMBER"],
+  flags: { ...WHERE, ...CHANGE, "known-cluster-node": required(kind.address, "Any other member") },
+  async run(flags, context, [name]) {
+    const known = flags["known-cluster-node"];
+    await using member = await context.connect(known);
+    const id = await memberOf(member, name!);
+    await using client = await connectTo(flags, context);
+    if (flags.plan) return await showPlan(client, context, { kind: "replace", id, known });
+    const { epoch } = accepted(await client.admin("replace", { known, old: id }), REPLACE_ADVICE);
+    await finish(flags, client, context, { epoch });
+  },
+});
+
+export const forceRemove = command({
+  name: "force-remove",
+  summary: "Remove a member that will never come back; the others copy what it had",
+  details:
+    "MEMBER is the member's address, its id, or the beginning of its id. Data that only this member had is lost. If\n" +
+    "it comes back, the others refuse it. A member that is alive is not removed: use denamo leave.",
+  examples: ["force-remove 127.0.0.1:3003 -p 3001 --plan", "force-remove 1f3a90c2 -p 3001 --wait"],
+  words: ["MEMBER"],
+  flags: { ...WHERE, ...CHANGE, alive: toggled("Remove it even if it is alive; data may be lost") },
+  async run(flags, context, [name]) {
+    await using client = await connectTo(flags, context);
+    const id = await memberOf(client, name!);
+    if (flags.plan) return await showPlan(client, context, { kind: "force-remove", id });
+    const { epoch, partitions } = accepted(await client.admin("forceRemove", { id, alive: flags.alive }));
+    await finish(flags, client, context, { epoch, partitions });
+  },
+});
+
+export const cancel = command({
+  name: "cancel",
+  summary: "Cancel the membership change under way; partitions that have moved stay where they are",
+  details: "A joining node that owns nothing yet is removed. To join again, it needs an empty directory.",
+  examples: ["cancel -p 3001"],
+  flags: { ...WHERE, wait: CHANGE.wait },
+  async run(flags, context) {
+    await using client = await connectTo(flags, context);
+    const { epoch, partitions } = accepted(await client.admin("cancel", {}));
+    await finish(flags, client, context, { epoch, partitions });
+  },
+});
+
+export const restoreVotes = command({
+  name: "restore-votes",
+  summary: "Let members that were restored from backups vote on membership changes again",
+  details:
+    "A restored member may have forgotten a vote, so it does not vote. If most members were restored, the\n" +
+    "membership cannot change until you run this command. Run it only if no other node of this cluster is left, not\n" +
+    "even one that joined after the backups were made. All members must answer. If most members can vote, the\n" +
+    "command is refused: replace each member that cannot vote by an empty node (denamo replace).",
+  examples: ["restore-votes -p 3001"],
+  flags: WHERE,
+  async run(flags, context) {
+    await using client = await connectTo(flags, context);
+    const { restored } = accepted(await client.admin("restoreVotes", {}));
+    answer(context, { message: "Ok", restored });
+  },
+});

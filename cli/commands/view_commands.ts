@@ -1,0 +1,148 @@
+import type { Explanation, ReplicaExplanation } from "../../actors/operator/explain_answer.ts";
+import type { ClusterState, MemberState, RingView } from "../../actors/operator/operator_protocol.ts";
+import type { Verdict } from "../../actors/operator/verdict.ts";
+import { command, JSON_FLAG, show, WHERE } from "../command.ts";
+import { defaulted, required } from "../flags.ts";
+import * as kind from "../kinds.ts";
+import { connectTo } from "../node_client.ts";
+import { bar, brief, duration, type Paint, size, table } from "../paint.ts";
+import { exitCodeOf, showVerdict, VERDICT_EXIT } from "./health.ts";
+
+export const clusterState = command({
+  name: "cluster-state",
+  summary: "Show the cluster's members and which of them are alive, as one node sees it",
+  details: VERDICT_EXIT,
+  examples: ["cluster-state -p 3001", "cluster-state --json"],
+  flags: { ...WHERE, ...JSON_FLAG },
+  async run(flags, context) {
+    await using client = await connectTo(flags, context);
+    const [seen, verdict] = await Promise.all([client.admin("clusterState", {}), client.admin("health", {})]);
+    show(flags, context, { ...seen, verdict }, showClusterState);
+    return exitCodeOf(verdict);
+  },
+});
+
+export function showClusterState(state: ClusterState & { readonly verdict: Verdict }, paint: Paint): string {
+  const rows = state.members.map((member) => [
+    liveness(member.liveness, paint),
+    brief(member.id),
+    member.address,
+    member.zone,
+    String(member.owns),
+    String(member.incarnation),
+    member.silentMs === 0 ? "" : duration(member.silentMs),
+  ]);
+  const headings = ["", "node", "address", "zone", ">partitions", ">incarnation", "last heard"];
+  const verdict = showVerdict(state.verdict, paint);
+  return `${verdict}\n${clusterInWords(state, paint)}\n\n${table(paint, headings, rows)}`;
+}
+
+export function clusterInWords({ cluster, members, quorum, ring }: ClusterState, paint: Paint): string {
+  const alive = members.filter((member) => member.liveness === "alive").length;
+  const colour = alive === members.length ? paint.green : paint.yellow;
+  const { n, r, w, sloppy } = quorum;
+  return `${paint.bold(cluster)}  ${colour(`${alive} of ${members.length} alive`)}  ` +
+    `N ${n} R ${r} W ${w}${sloppy ? "" : " strict"}  ring epoch ${ring.epoch}`;
+}
+
+export function liveness(liveness: MemberState["liveness"], paint: Paint): string {
+  if (liveness === "alive") return paint.green("● alive");
+  return liveness === "suspect" ? paint.yellow("◐ suspect") : paint.red("○ down");
+}
+
+export const ring = command({
+  name: "ring",
+  summary: "Draw the ring: which node comes first for each partition, and each node's share",
+  examples: ["ring -p 3001", "ring --json"],
+  flags: { ...WHERE, ...JSON_FLAG },
+  async run(flags, context) {
+    await using client = await connectTo(flags, context);
+    const view = await client.admin("ring", {});
+    show(flags, context, view, (view, paint) => showRing(view, paint, context.terminal.columns));
+  },
+});
+
+const LETTERS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
+
+function letter(index: number): string {
+  return LETTERS[index % LETTERS.length]!;
+}
+
+/** Show each partition as the letter of its first owner. Each line begins with the number of its first partition. */
+export function showRing(view: RingView, paint: Paint, columns: number): string {
+  const { members, owners } = view;
+  const perLine = columns >= 72 ? 64 : 32;
+  const digits = String(Math.max(0, owners.length - 1)).length;
+  const lines: string[] = [];
+  for (let first = 0; first < owners.length; first += perLine) {
+    const cells = owners.slice(first, first + perLine).map((list) =>
+      list.length === 0 ? paint.red("!") : paint.nth(list[0]!, letter(list[0]!))
+    );
+    lines.push(`${paint.dim(String(first).padStart(digits))} ${cells.join("")}`);
+  }
+  const firsts = count(members.length, owners.map((list) => list.slice(0, 1)));
+  const replicas = count(members.length, owners);
+  const most = Math.max(1, ...replicas);
+  const rows = members.map((member, index) => [
+    paint.nth(index, letter(index)),
+    brief(member.id),
+    member.address,
+    member.zone,
+    String(member.weight),
+    String(firsts[index]),
+    String(replicas[index]),
+    paint.nth(index, bar(replicas[index]! / most, 16)),
+  ]);
+  const headings = ["", "node", "address", "zone", ">weight", ">first", ">replicas", ""];
+  const heading = `ring epoch ${view.epoch}: ${owners.length} partitions, ${members.length} members`;
+  return `${paint.bold(heading)}\n\n${lines.join("\n")}\n\n${table(paint, headings, rows)}`;
+}
+
+function count(members: number, lists: readonly (readonly number[])[]): number[] {
+  const counts = new Array<number>(members).fill(0);
+  for (const index of lists.flat()) counts[index]! += 1;
+  return counts;
+}
+
+export const explain = command({
+  name: "explain",
+  summary: "Show a key's partition and preference list, and what each replica answers",
+  examples: ["explain -p 3001 -k foo"],
+  flags: {
+    ...WHERE,
+    key: required(kind.text("KEY"), "The key", "k"),
+    timeout: defaulted(kind.integer(1, 59_000, "MS"), 1000, "Milliseconds to wait for each replica"),
+    ...JSON_FLAG,
+  },
+  async run(flags, context) {
+    const request = { key: new TextEncoder().encode(flags.key), timeoutMs: flags.timeout };
+    await using client = await connectTo(flags, context);
+    // The node waits for the replicas until their timeout. Wait a little longer for its answer.
+    const explanation = await client.admin("explain", request, { timeoutMs: flags.timeout + 1000 });
+    show(flags, context, explanation, (explanation, paint) => showExplanation(flags.key, explanation, paint));
+  },
+});
+
+export function showExplanation(key: string, explanation: Explanation, paint: Paint): string {
+  const rows = explanation.replicas.map((replica, index) => [
+    String(index + 1),
+    brief(replica.node),
+    replica.address,
+    liveness(replica.liveness, paint),
+    answered(replica.answer, paint),
+    replica.version.join(" "),
+    replica.siblings.map(({ dot, sizeBytes, tombstone }) =>
+      `${dot} ${tombstone ? "tombstone" : size(sizeBytes)}`
+    ).join(", "),
+  ]);
+  const headings = ["", "node", "address", "", "answer", "version", "siblings"];
+  const { partition, epoch } = explanation;
+  const heading = `${paint.bold(JSON.stringify(key))}  partition ${partition}  ring epoch ${epoch}`;
+  return `${heading}\n\n${table(paint, headings, rows)}`;
+}
+
+function answered(answer: ReplicaExplanation["answer"], paint: Paint): string {
+  if (answer === "found" || answer === "missing") return answer;
+  if (answer === "not-whole") return paint.yellow("incomplete");
+  return answer === "silent" || answer === "unreadable" ? paint.red(answer) : paint.yellow(answer);
+}

@@ -1,0 +1,193 @@
+/** Sends the client's requests and decodes the answers. `get` and `put` use callbacks, which are fast. */
+
+import type {
+  Failure,
+  GetSuccess,
+  PutBody,
+  PutSuccess,
+} from "../../actors/coordinator/coordinator_protocol.ts";
+import type {
+  ItemsRequest,
+  Listed,
+  ListedItems,
+  ListRequest,
+} from "../../actors/listing/listing_protocol.ts";
+import type { OperatorProtocol } from "../../actors/operator/operator_protocol.ts";
+import { toHex } from "../../actors/runtime/bytes.ts";
+import { crc32c } from "../../actors/runtime/crc32c.ts";
+import { LIMITS } from "../../actors/runtime/limits.ts";
+import type { AskKind } from "../../actors/runtime/messages.ts";
+import { parseTraceparent } from "../../actors/runtime/tracing.ts";
+import type { Calls } from "./calls.ts";
+import { adminCall, type Call } from "./pending.ts";
+import { ABORTED, type ClientFailure, definitely, type Done, type Outcome } from "./errors.ts";
+import type { ClientEnvironment } from "./client_core.ts";
+import type { CallOptions, GetOptions, PutOptions } from "./client_options.ts";
+import type { Frame } from "../wire/frame.ts";
+import {
+  validateContentType,
+  validateCount,
+  validateKey,
+  validateTimeout,
+  validateValue,
+} from "./validate.ts";
+import { PING, PONG } from "../wire/messages/handshake_messages.ts";
+import { type Header, readMessage } from "../wire/messages/message.ts";
+import { DONE, FAILED, GET, GOT, PUT } from "../wire/messages/key_messages.ts";
+
+export interface WriteOptions extends PutOptions {
+  /** Overwrite all acknowledged values of the key, without reading them first. Cannot be combined with `context`. */
+  readonly replace?: boolean;
+}
+
+export class Requests {
+  readonly #idPrefix: string;
+  #ids = 0;
+
+  constructor(readonly calls: Calls, readonly operator: Calls, readonly environment: ClientEnvironment) {
+    this.#idPrefix = toHex(environment.random.bytes(10));
+  }
+
+  get(key: Uint8Array, options: GetOptions, done: Done<GetSuccess>): void {
+    const failure = validateKey(key) ?? validateCount("r", options.r, LIMITS.replicas);
+    if (failure) return done(failure);
+    const { r = 0, sloppy } = options;
+    const body = { key, r, ...(sloppy !== undefined && { sloppy }) };
+    return this.#submit(this.calls, options, done, {
+      kind: "read",
+      key,
+      send: (channel, header) => channel.send(GET, withTrace(header, options), body),
+      read: readGot,
+    });
+  }
+
+  /** Make the message for a write, with a new request id. If `value` is null, the write is a delete. */
+  bodyOf(key: Uint8Array, value: Uint8Array | null, options: WriteOptions): PutBody | ClientFailure {
+    const { context, w = 0, sloppy, ttlMs, expiresAtMs, replace, contentType } = options;
+    const failure = validateKey(key) ?? validateValue(value) ??
+      validateCount("w", options.w, LIMITS.replicas) ?? validateCount("ttlMs", ttlMs, LIMITS.ttlMs) ??
+      validateCount("expiresAtMs", expiresAtMs, Number.MAX_SAFE_INTEGER - 1) ??
+      validateContentType(contentType);
+    if (failure) return failure;
+    return {
+      key,
+      value,
+      crc32c: value ? crc32c(value) : 0,
+      context: context && context.length > 0 ? context : null,
+      w,
+      ...(replace && { replace }),
+      ...(ttlMs !== undefined && value !== null && { ttlMs }),
+      ...(expiresAtMs !== undefined && value !== null && { expiresMs: expiresAtMs }),
+      ...(contentType !== undefined && value !== null && { contentType }),
+      ...(sloppy !== undefined && { sloppy }),
+      requestId: this.#idPrefix + (++this.#ids).toString(16).padStart(12, "0"),
+      forwarded: false,
+    };
+  }
+
+  /** Send a write. A retry carries the flag `again` if an earlier attempt may have been executed. */
+  put(body: PutBody | ClientFailure, options: CallOptions, done: Done<PutSuccess>): void {
+    if ("code" in body) return done(body);
+    return this.#submit(this.calls, options, done, {
+      kind: body.replace ? "set" : "write",
+      key: body.key,
+      send: (channel, header, again) =>
+        channel.send(PUT, withTrace(header, options), again ? { ...body, again } : body),
+      read: readDone,
+    });
+  }
+
+  increment(body: PutBody | ClientFailure, options: CallOptions): Promise<Outcome<GetSuccess>> {
+    if ("code" in body) return Promise.resolve(body);
+    return this.#ask(this.calls, options, {
+      kind: "once",
+      key: body.key,
+      send: (channel, header) => channel.send(PUT, withTrace(header, options), { ...body, adds: true }),
+      read: readGot,
+    });
+  }
+
+  ping(options: CallOptions): Promise<Outcome<{ readonly ok: true }>> {
+    return this.#ask(this.operator, options, {
+      kind: "read",
+      key: null,
+      send: (channel, header) => channel.send(PING, header, null),
+      read: (frame) => {
+        readMessage(PONG, frame);
+        return { ok: true };
+      },
+    });
+  }
+
+  /** Read a page of the cluster's keys, or of one key's items (named values). Prefers a node that owns `key`. */
+  list<T extends Listed | ListedItems>(
+    kind: "keys" | "items",
+    request: ListRequest | ItemsRequest,
+    key: Uint8Array,
+    options: CallOptions,
+  ): Promise<Outcome<T>> {
+    const { read, ...call } = adminCall(kind, request);
+    return this.#ask<T>(this.calls, options, {
+      ...call,
+      key,
+      read(frame) {
+        const answer = read(frame);
+        if (!answer.ok) return answer;
+        const listed = answer.reply as T | Failure;
+        return listed.ok && "items" in listed && !listed.items.every(isIntact) ? CORRUPT : listed;
+      },
+    });
+  }
+
+  admin(kind: AskKind<OperatorProtocol>, body: unknown, options: CallOptions) {
+    return this.#ask(this.operator, options, adminCall(kind, body));
+  }
+
+  #ask<T extends { readonly ok: true }>(calls: Calls, options: CallOptions, call: Call<T>) {
+    return new Promise<Outcome<T>>((done) => this.#submit(calls, options, done, call));
+  }
+
+  #submit<T extends { readonly ok: true }>(calls: Calls, options: CallOptions, done: Done<T>, call: Call<T>) {
+    const failure = validateTimeout(options.timeoutMs) ?? validateTrace(options.trace);
+    if (failure) return done(failure);
+    const deadline = this.environment.clock.now() + timeoutOf(options);
+    const { signal } = options;
+    if (signal === undefined) return void calls.submit(call, deadline, done);
+    if (signal.aborted) return done(ABORTED);
+    const onAbort = () => calls.abort(number);
+    signal.addEventListener("abort", onAbort);
+    const number = calls.submit(call, deadline, (outcome) => {
+      signal.removeEventListener("abort", onAbort);
+      done(outcome);
+    });
+  }
+}
+
+export function timeoutOf({ timeoutMs }: CallOptions): number {
+  return Math.min(timeoutMs ?? LIMITS.defaultDeadlineMs, LIMITS.deadlineMs);
+}
+
+function validateTrace(trace: string | undefined): ClientFailure | null {
+  if (trace === undefined || parseTraceparent(trace) !== null) return null;
+  return definitely("bad-request", `trace: ${trace} is no W3C traceparent`);
+}
+
+function withTrace(header: Header, { trace }: CallOptions): Header {
+  return trace === undefined ? header : { ...header, trace: parseTraceparent(trace)! };
+}
+
+function readGot(frame: Frame): GetSuccess | ClientFailure {
+  if (frame.message === FAILED.number) return readMessage(FAILED, frame);
+  const got = readMessage(GOT, frame);
+  return isIntact(got) ? got : CORRUPT;
+}
+
+const CORRUPT = definitely("corrupt", "a value does not match its CRC-32C");
+
+function isIntact({ values }: Pick<GetSuccess, "values">): boolean {
+  return values.every(({ value, crc32c: expected }) => crc32c(value) === expected);
+}
+
+function readDone(frame: Frame): PutSuccess | ClientFailure {
+  return frame.message === FAILED.number ? readMessage(FAILED, frame) : readMessage(DONE, frame);
+}

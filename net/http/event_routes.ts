@@ -1,0 +1,113 @@
+/** The routes that send events (https://html.spec.whatwg.org/multipage/server-sent-events.html). */
+
+import { History } from "../../actors/operator/recent_news.ts";
+import type { OperatorProtocol } from "../../actors/operator/operator_protocol.ts";
+import type { ActorContext } from "../../actors/runtime/actor.ts";
+import { sleep } from "../../actors/runtime/periodic.ts";
+import { AskError, type Protocol, type Ref } from "../../actors/runtime/messages.ts";
+import type { HttpAnswer, SendText } from "./http_message.ts";
+import { type Route, route } from "./route.ts";
+
+/** How often this node collects the cluster's status: `EVERY_MS` while a dashboard is open, otherwise `UNSEEN_MS`. */
+export const EVERY_MS = 3_000, UNSEEN_MS = 10_000;
+/** The time between two events of `/v1/events`. */
+const STATE_MS = 1_000;
+/** How many samples of the cluster's status this node keeps. They cover 3 hours (10 hours without a dashboard). */
+export const SAMPLES = 3_600;
+const ASK = { timeoutMs: 2_000 };
+
+const STREAM = {
+  200: { description: "Server-sent events.", content: { "text/event-stream": { type: "string" } } },
+};
+
+/** Make a response of server-sent events. `begin` starts sending, and returns a function that stops sending. */
+export function eventStream(begin: (send: SendText) => () => void): HttpAnswer {
+  const headers = { "content-type": "text/event-stream", "cache-control": "no-store" };
+  return { status: 200, headers, begin };
+}
+
+function event(name: string, data: unknown): string {
+  return `event: ${name}\ndata: ${JSON.stringify(data)}\n\n`;
+}
+
+/** Collects overviews of the cluster even while no dashboard is open, so that a dashboard can show the last hours. */
+export class Watcher {
+  readonly #history = new History(SAMPLES);
+  readonly #dashboards = new Set<SendText>();
+  /** The last overview, as the text of an event. Empty before the first overview. */
+  #last = "";
+
+  constructor(readonly operator: Pick<Ref<OperatorProtocol>, "ask">) {}
+
+  /** How long to wait before the next call of {@link Watcher.look}. */
+  get pauseMs(): number {
+    return this.#dashboards.size === 0 ? UNSEEN_MS : EVERY_MS;
+  }
+
+  /** Send a new overview to the dashboards. Rejects with an `AskError` if the actor `operator` does not answer. */
+  async look(): Promise<void> {
+    const overview = await this.operator.ask("overview", {}, ASK);
+    if (overview.sample === this.#history.samples.at(-1)) return; // there is no new overview yet
+    this.#last = event("overview", { ...overview, news: this.#history.add(overview) });
+    for (const send of this.#dashboards) send(this.#last);
+  }
+
+  /** Add a dashboard, and send it the remembered overviews. Returns the function that removes the dashboard. */
+  add(send: SendText): () => void {
+    const { samples, news } = this.#history;
+    send(event("past", { samples, news }) + this.#last);
+    this.#dashboards.add(send);
+    return () => void this.#dashboards.delete(send);
+  }
+}
+
+/** The route for dashboards. It calls `look` when a dashboard opens, so that a new overview is collected at once. */
+export function overviewRoute(watcher: Watcher, look: () => void): Route {
+  return route("GET /v1/overview", {
+    summary: "Follow the whole cluster",
+    description:
+      "Sends the event `past` with the figures and changes of the last hours, and then every three seconds the " +
+      "event `overview` with the members, their reports about themselves, and all problems.",
+    answers: STREAM,
+    answer: () =>
+      eventStream((send) => {
+        look();
+        return watcher.add(send);
+      }),
+  });
+}
+
+export function stateRoute(
+  { ref, environment: { clock }, crash }: Pick<ActorContext<Protocol>, "ref" | "environment" | "crash">,
+): Route {
+  const operator = ref<OperatorProtocol>("operator");
+  const sendState = async (send: SendText) => {
+    const [status, cluster] = await Promise.all([
+      operator.ask("status", {}, ASK),
+      operator.ask("clusterState", {}, ASK),
+    ]);
+    send(event("status", status) + event("cluster", cluster));
+  };
+  return route("GET /v1/events", {
+    summary: "Follow the state of this node",
+    description:
+      "Sends the events `status` and `cluster` once a second. Their data is that of `/v1/status` " +
+      "and `/v1/cluster`.",
+    answers: STREAM,
+    answer: () =>
+      eventStream((send) => {
+        let isOpen = true;
+        const follow = async () => {
+          while (isOpen) {
+            await sendState(send).catch((error) => {
+              // The actor `operator` is restarting or busy. This loop asks it again a second later.
+              if (!(error instanceof AskError)) crash(error);
+            });
+            await sleep(clock, STATE_MS);
+          }
+        };
+        void follow();
+        return () => void (isOpen = false);
+      }),
+  });
+}

@@ -1,0 +1,106 @@
+import type { IncomingMessage, ServerResponse } from "node:http";
+import type { TLSSocket } from "node:tls";
+import { ByteWriter } from "../../actors/runtime/byte_writer.ts";
+import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
+import { isLoopback } from "../../actors/runtime/address.ts";
+import { type HttpAnswer, HttpError, type HttpRequest, NO_MEMORY, refusal } from "./http_message.ts";
+
+/**
+ * Returns why a proxy and this node could disagree about where a request ends; null if they cannot. Attackers use such
+ * requests to hide a second request ("request smuggling"). `node:http` refuses most of them, but not all.
+ */
+export function doubtIn(
+  { rawHeaders, httpVersion }: Pick<IncomingMessage, "rawHeaders" | "httpVersion">,
+): string | null {
+  const names = rawHeaders.filter((_, at) => at % 2 === 0).map((name) => name.toLowerCase());
+  const codings = rawHeaders.filter((_, at) => names[(at - 1) / 2] === "transfer-encoding" && at % 2 === 1);
+  const hosts = names.filter((name) => name === "host").length;
+  if (hosts > 1 || hosts === 0 && httpVersion === "1.1") return `expected one Host header, got ${hosts}`;
+  if (codings.length === 0) return null;
+  if (httpVersion !== "1.1") return "HTTP/1.0 has no Transfer-Encoding";
+  return codings.length === 1 && codings[0]!.trim().toLowerCase() === "chunked"
+    ? null
+    : "expected the Transfer-Encoding chunked, or none";
+}
+
+export type HttpClient = Pick<HttpRequest, "remote" | "isLocal" | "isEncrypted" | "isCertified">;
+
+export function clientOf(socket: IncomingMessage["socket"]): HttpClient {
+  const remote = (socket.remoteAddress ?? "").replace(/^::ffff:/, "");
+  return {
+    remote,
+    // Use only the socket's address. Headers such as `X-Forwarded-For` are ignored, because a client can forge them.
+    isLocal: isLoopback(remote),
+    isEncrypted: "encrypted" in socket,
+    isCertified: (socket as Partial<TLSSocket>).authorized === true,
+  };
+}
+
+/** Make the {@link HttpRequest} for a request of `node:http`. `onRead` is called before the body is read. */
+export function requestOf(
+  message: IncomingMessage,
+  client: HttpClient,
+  hold: HttpRequest["hold"],
+  onRead: () => void,
+): HttpRequest {
+  const { method = "", url = "", headers } = message;
+  return {
+    ...client,
+    method,
+    target: url,
+    headers: headers as HttpRequest["headers"],
+    hold,
+    async body(name, mostBytes) {
+      const hasLength = headers["transfer-encoding"] === undefined;
+      const expectedBytes = hasLength ? Number(headers["content-length"] ?? 0) : undefined;
+      if (expectedBytes !== undefined && expectedBytes > mostBytes) {
+        throw refusal("too-large", `the ${name} has ${expectedBytes} bytes, the limit is ${mostBytes}`);
+      }
+      onRead();
+      // Copy all chunks of the body into one buffer, because a list of millions of tiny chunks would waste memory. A
+      // false `content-length` costs nothing, because the buffer takes physical memory only when it is written.
+      let body = new ByteWriter(expectedBytes);
+      let sizeBytes = 0;
+      return await new Promise((resolve, reject) => {
+        const onData = (part: Uint8Array) => {
+          sizeBytes += part.length;
+          if (sizeBytes <= mostBytes && hold(part.length)) return body.bytes(part);
+          message.off("data", onData);
+          body = new ByteWriter();
+          if (sizeBytes <= mostBytes) reject(new HttpError(NO_MEMORY));
+          else {reject(
+              refusal("too-large", `the ${name} has more than ${mostBytes} bytes, which is the limit`),
+            );}
+        };
+        message.on("data", onData);
+        message.once("end", () => resolve(body.result));
+        message.once(
+          "error",
+          () => reject(refusal("bad-request", "the connection ended before the request")),
+        );
+      });
+    },
+  };
+}
+
+/** The headers of every answer. They keep browsers from running a value as a script, or showing it as a page. */
+const PROTECTION = {
+  "content-security-policy": "default-src 'none'; frame-ancestors 'none'; sandbox",
+  "cross-origin-resource-policy": "same-origin",
+  "referrer-policy": "no-referrer",
+  "x-content-type-options": "nosniff",
+};
+
+/** Write an answer; for `HEAD`, only its headers. Returns true if the answer is a stream, which stays open. */
+export function writeAnswer(response: ServerResponse, { status, headers, body, begin }: HttpAnswer): boolean {
+  const bytes = typeof body === "string" ? encodeUtf8(body) : body;
+  const goesOn = begin !== undefined && response.req.method !== "HEAD";
+  const hasLength = begin === undefined && status !== 204 && status !== 304;
+  response.writeHead(status, {
+    ...PROTECTION,
+    ...headers,
+    ...(hasLength && { "content-length": String(bytes?.length ?? 0) }),
+  });
+  if (!goesOn) response.end(response.req.method === "HEAD" ? undefined : bytes);
+  return goesOn;
+}

@@ -1,0 +1,46 @@
+import type { IncomingMessage } from "node:http";
+import { Readable } from "node:stream";
+import { assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { doubtIn, requestOf } from "./socket_exchange.ts";
+import type { HttpError, HttpRequest } from "./http_message.ts";
+
+Deno.test("an HTTP request is refused if a proxy and the node could disagree about where the request ends", () => {
+  const doubt = (rawHeaders: string[], httpVersion = "1.1") => doubtIn({ rawHeaders, httpVersion }) !== null;
+  const host = ["Host", "a"];
+  assertEquals(doubt([...host, "Transfer-Encoding", "Chunked"]), false);
+  assertEquals(doubt([...host, "Content-Length", "3", "X", "transfer-encoding"]), false);
+  assertEquals(doubt([...host, "transfer-encoding", "identity", "Transfer-Encoding", "chunked"]), true);
+  assertEquals(doubt([...host, "Transfer-Encoding", "gzip, chunked"]), true);
+  const chunked = ["Transfer-Encoding", "chunked"];
+  assertEquals([doubt([...host, ...chunked]), doubt([...host, ...chunked, ...chunked])], [false, true]);
+  assertEquals(doubt([...host, "Transfer-Encoding", "chunked"], "1.0"), true);
+  assertEquals(doubt([...host, "HOST", "b"]), true);
+  assertEquals([doubt([]), doubt([], "1.0")], [true, false]);
+});
+
+/** Make a request whose body comes in parts, and has no `Content-Length`. */
+function chunked(parts: readonly Uint8Array[], hold: HttpRequest["hold"]): HttpRequest {
+  const message = Object.assign(Readable.from(parts), { headers: { "transfer-encoding": "chunked" } });
+  const client = { remote: "127.0.0.1", isLocal: true, isEncrypted: false, isCertified: false };
+  return requestOf(message as unknown as IncomingMessage, client, hold, () => {});
+}
+
+Deno.test("the body of an HTTP request is read correctly, even if it arrives in many parts", async () => {
+  const parts = new Array<Uint8Array>(200_000).fill(Uint8Array.of(97));
+  const { body } = chunked(parts, () => true);
+  assertEquals((await body("value", parts.length)).length, parts.length);
+});
+
+Deno.test("the body of an HTTP request takes memory only as it arrives, and is refused when no memory is left", async () => {
+  let heldBytes = 0;
+  const hold = (sizeBytes: number) => {
+    if (heldBytes + sizeBytes > 10) return false;
+    heldBytes += sizeBytes;
+    return true;
+  };
+  const upload = (parts: number) =>
+    chunked(new Array<Uint8Array>(parts).fill(new Uint8Array(3)), hold).body("value", 8_000_000)
+      .then(({ length }) => length, ({ answer }: HttpError) => answer.status);
+  assertEquals([await upload(2), heldBytes], [6, 6]);
+  assertEquals([await upload(2), heldBytes], [503, 9]);
+});

@@ -1,0 +1,154 @@
+import type { CoordinatorProtocol, PutRequest } from "../../actors/coordinator/coordinator_protocol.ts";
+import type { Keep } from "../../actors/replica_store/key_requests.ts";
+import type { ReplicaStoreProtocol } from "../../actors/replica_store/store_protocol.ts";
+import type { Address, Body, Envelope, Kind } from "../../actors/runtime/messages.ts";
+import { type ControlCodec, remaining } from "./control_codec.ts";
+import { type Frame, WireError } from "./frame.ts";
+import type { FrameWriter } from "./frame_writer.ts";
+import { CONTROL, CONTROL_REPLY } from "./messages/control.ts";
+import { ADDED } from "../../actors/runtime/protocol_version.ts";
+import { readMessage, traced, writeMessage } from "./messages/message.ts";
+import { KEEP, READ, READ_ANSWER, READ_HINT, STORED, WRITE, WRITE_ANSWER } from "./messages/replicas.ts";
+import { DONE, FAILED, GOT, PUT } from "./messages/key_messages.ts";
+
+const COORDINATOR = "coordinator";
+const REPLICA_STORE = "replica_store";
+const HINT_STORE = "hint_store";
+
+/** Write the outcome of a request as a message. Returns false if the message is too large. */
+export function writeOutcome(
+  writer: FrameWriter,
+  { ticket, outcome }: Body<CoordinatorProtocol, "answer">,
+): boolean {
+  const header = { number: ticket };
+  if (!outcome.ok) return writeMessage(writer, FAILED, header, outcome);
+  if ("values" in outcome) return writeMessage(writer, GOT, header, outcome);
+  return writeMessage(writer, DONE, header, outcome);
+}
+
+/**
+ * Turns envelopes between nodes into frames and back. Messages for reads and writes have fixed layouts;
+ * {@link ControlCodec} handles all others. The sender is never read from a frame: it is the node to which the
+ * connection belongs.
+ */
+export class EnvelopeCodec {
+  /** The addresses of the actors of this node that handle reads and writes. */
+  readonly #coordinator: Address;
+  readonly #store: Address;
+  readonly #hints: Address;
+
+  constructor(readonly control: ControlCodec, self: string, readonly now: () => number) {
+    this.#coordinator = { node: self, actor: COORDINATOR };
+    this.#store = { node: self, actor: REPLICA_STORE };
+    this.#hints = { node: self, actor: HINT_STORE };
+  }
+
+  /** Write an envelope. Returns false, and writes nothing, if it cannot be sent (for example, if it is too large). */
+  encode(writer: FrameWriter, envelope: Envelope): boolean {
+    const { to: { actor }, kind } = envelope;
+    if (actor === COORDINATOR) return this.#encodeForCoordinator(writer, envelope);
+    if ((actor === REPLICA_STORE || actor === HINT_STORE) && kind === "read") {
+      const body = envelope.body as Body<ReplicaStoreProtocol, "read">;
+      const remainingMs = remaining(body.deadline, this.now());
+      const message = actor === REPLICA_STORE ? READ : READ_HINT;
+      return writeMessage(writer, message, { number: body.ticket, remainingMs, trace: body.trace }, body);
+    }
+    if (actor === HINT_STORE && kind === "keep") {
+      const body = envelope.body as Keep;
+      return writeMessage(writer, KEEP, { number: body.ticket, trace: body.trace }, body);
+    }
+    if (actor === REPLICA_STORE && kind === "write") {
+      const body = envelope.body as Body<ReplicaStoreProtocol, "write">;
+      return writeMessage(writer, WRITE, { number: body.ticket, trace: body.trace }, body);
+    }
+    return this.control.encode(writer, envelope);
+  }
+
+  #encodeForCoordinator(writer: FrameWriter, envelope: Envelope): boolean {
+    switch (envelope.kind) {
+      case "put": {
+        const body = envelope.body as PutRequest;
+        const { ticket: number, deadline, trace } = body;
+        const header = { number, remainingMs: remaining(deadline, this.now()), trace };
+        return writeMessage(writer, PUT, header, body);
+      }
+      case "answer":
+        return writeOutcome(writer, envelope.body as Body<CoordinatorProtocol, "answer">);
+      case "replicaRead": {
+        const { ticket, answer } = envelope.body as Body<CoordinatorProtocol, "replicaRead">;
+        return writeMessage(writer, READ_ANSWER, { number: ticket }, answer);
+      }
+      case "stored": {
+        const { tickets } = envelope.body as Body<CoordinatorProtocol, "stored">;
+        if (tickets.length > 1 && writer.minor >= ADDED.stored) {
+          return writeMessage(writer, STORED, { number: 0 }, tickets);
+        }
+        return tickets.every((number) => writeMessage(writer, WRITE_ANSWER, { number }, { ok: true }));
+      }
+      case "replicaWrote": {
+        const { ticket, answer } = envelope.body as Body<CoordinatorProtocol, "replicaWrote">;
+        return writeMessage(writer, WRITE_ANSWER, { number: ticket }, answer);
+      }
+      default:
+        return this.control.encode(writer, envelope);
+    }
+  }
+
+  /**
+   * Read the envelope in a frame. `peer` is the address of the coordinator on the node that sent it. Returns null for a
+   * reply for which nobody waits any more. Throws a `WireError` if the frame is not valid, and a `ShapeError` if it
+   * contains a control message that no actor accepts.
+   */
+  decode(frame: Frame, peer: Address): Envelope | null {
+    frame.sender = peer.node;
+    const { number: ticket } = frame;
+    switch (frame.message) {
+      case READ.number:
+        return { to: this.#store, from: peer, kind: "read", body: traced(frame, readMessage(READ, frame)) };
+      case WRITE.number:
+        return { to: this.#store, from: peer, kind: "write", body: traced(frame, readMessage(WRITE, frame)) };
+      case KEEP.number:
+        return { to: this.#hints, from: peer, kind: "keep", body: traced(frame, readMessage(KEEP, frame)) };
+      case READ_HINT.number: {
+        const body = traced(frame, readMessage(READ_HINT, frame));
+        return { to: this.#hints, from: peer, kind: "read", body };
+      }
+      case READ_ANSWER.number: {
+        const answer = readMessage(READ_ANSWER, frame);
+        return this.#toCoordinator(peer, "replicaRead", { ticket, replica: peer.node, answer });
+      }
+      case WRITE_ANSWER.number: {
+        const answer = readMessage(WRITE_ANSWER, frame);
+        return this.#toCoordinator(peer, "replicaWrote", { ticket, replica: peer.node, answer });
+      }
+      case STORED.number: {
+        const tickets = readMessage(STORED, frame);
+        return this.#toCoordinator(peer, "stored", { tickets, replica: peer.node });
+      }
+      case PUT.number: {
+        const { deadline } = frame;
+        const put = { ...readMessage(PUT, frame), origin: peer, ticket, deadline };
+        return this.#toCoordinator(peer, "put", traced(frame, put));
+      }
+      case DONE.number:
+        return this.#toCoordinator(peer, "answer", { ticket, outcome: readMessage(DONE, frame) });
+      case GOT.number:
+        return this.#toCoordinator(peer, "answer", { ticket, outcome: readMessage(GOT, frame) });
+      case FAILED.number:
+        return this.#toCoordinator(peer, "answer", { ticket, outcome: readMessage(FAILED, frame) });
+      case CONTROL.number:
+      case CONTROL_REPLY.number:
+        return this.control.decode(frame, this.#coordinator.node);
+      default:
+        throw new WireError("unexpected-message", `other nodes may not send message number ${frame.message}`);
+    }
+  }
+
+  #toCoordinator<K extends Kind<CoordinatorProtocol>>(
+    from: Address,
+    kind: K,
+    body: Body<CoordinatorProtocol, K>,
+  ): Envelope {
+    return { to: this.#coordinator, from, kind, body };
+  }
+}

@@ -1,0 +1,75 @@
+/**
+ * Checks that a cluster still reads and writes when one node is down. After everything has healed, one node is
+ * killed. Then every key is read and written through another node, unless R or W needs all replicas.
+ *
+ * The checkers of histories cannot test this. While faults happen, they cannot tell whether a failed request had to
+ * fail. Here there is only one fault.
+ */
+
+import { DenamoError } from "../../../net/client/errors.ts";
+import type { Cluster } from "../../../net/cluster/cluster.ts";
+import type { Violation } from "./checkers.ts";
+import type { Plan } from "../plans/plan.ts";
+import { keysOf } from "../workload.ts";
+
+/** How often a call to an overloaded node is repeated, and the time between two attempts. */
+const AGAIN = 20;
+const AGAIN_MS = 100;
+
+/** Kill one of `members` (indexes of nodes), and return the calls that fail. The node stays down. */
+export async function withOneDown(
+  plan: Plan,
+  cluster: Cluster,
+  members: readonly number[],
+): Promise<Violation[]> {
+  const { seed, quorum } = plan;
+  const n = Math.min(quorum.n, members.length);
+  const isSpared = (needed: number) => Math.min(needed, n) < n;
+  if (!isSpared(quorum.r) && !isSpared(quorum.w)) return [];
+  const down = members[seed % members.length]!;
+  cluster.kill(down);
+  const others = members.filter((index) => index !== down);
+  const client = await cluster.connect({ to: [others[seed % others.length]!] });
+  const failed: Violation[] = [];
+  const attempt = async (what: string, key: string, call: () => Promise<unknown>) => {
+    await patiently(cluster, call).catch((error: Error) => {
+      // The key has as many siblings as allowed, so every node refuses one more, whether a node is down or not.
+      if (error instanceof DenamoError && error.code === "too-many-siblings") return;
+      failed.push({
+        checker: `node${down + 1} is down, and a key cannot be ${what}`,
+        detail: error.message,
+        key,
+      });
+    });
+  };
+  // The write may have gone to the dead node first, which may have stored it. Before another node stores it, R
+  // replicas must say that they do not know it. If R = N, this is impossible. Then the write fails with unknown
+  // outcome, and the client writes again.
+  const write = (key: string) => {
+    const put = () => client.put(key, "one is down");
+    const again = (error: unknown) => {
+      if (isSpared(quorum.r) || !(error instanceof DenamoError) || error.definite) throw error;
+      return put();
+    };
+    return put().catch(again);
+  };
+  for (const key of keysOf(plan)) {
+    if (isSpared(quorum.r)) await attempt("read", key, () => client.get(key));
+    if (isSpared(quorum.w)) await attempt("written", key, () => write(key));
+  }
+  await client.close();
+  return failed;
+}
+
+/**
+ * Repeat a call while the node is overloaded, as clients do. A large object can fill the small stores in histories.
+ */
+async function patiently(cluster: Cluster, call: () => Promise<unknown>): Promise<void> {
+  for (let left = AGAIN;; left--) {
+    const error = await call().then(() => null, (error: unknown) => error);
+    if (error === null) return;
+    const isBusy = error instanceof DenamoError && error.code === "overloaded";
+    if (!isBusy || left === 0) throw error;
+    await cluster.sleep(AGAIN_MS);
+  }
+}

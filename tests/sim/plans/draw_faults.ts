@@ -1,0 +1,212 @@
+/** Draws how many machines are members at the beginning, and the faults and membership changes of a history. */
+
+import {
+  type Fault,
+  FAULT_KINDS,
+  type FaultKind,
+  FAULTS,
+  MEMBERSHIP,
+} from "../../../actors/simulated/faults.ts";
+import type { SimulatedRandom } from "../../../actors/simulated/random.ts";
+import { drawFaults } from "../../../actors/simulated/timetable.ts";
+import { FOR_MS, FOUNDING_MS } from "./draw_calls.ts";
+import type { Plan } from "./plan.ts";
+
+/** In one of this many histories, nodes are stopped gracefully. */
+const STOP_EVERY = 3;
+/**
+ * After these faults a node may know only old addresses. If other nodes have moved too, it cannot find them without
+ * help from an operator. So a history without chosen faults has no `move` together with these.
+ */
+const FORGETFUL: ReadonlySet<FaultKind> = new Set(["wipe", "restore"]);
+/**
+ * One member may lose its disk only if there are at least this many members. With one member, W is 1. With two, no
+ * vote could succeed afterwards, because a member that has lost its promises does not vote.
+ */
+export const FEWEST_TO_LOSE = 3;
+/** These kinds are drawn with random numbers of their own. So they do not change which other faults a seed gives. */
+const DRAWN_APART: ReadonlySet<FaultKind> = new Set([...MEMBERSHIP, "stop", "move"]);
+
+/** The parts of a plan on which its faults depend. */
+export interface TroubleOptions {
+  /** The number of machines. */
+  readonly nodes: number;
+  /** The number of replicas. */
+  readonly n: number;
+  /** Whether nodes join at the beginning. */
+  readonly joins: boolean;
+  /** Use all of these kinds of faults, and no others. Undefined: draw the kinds, too. */
+  readonly asked: readonly FaultKind[] | undefined;
+  /** Use none of these kinds. */
+  readonly except: readonly FaultKind[];
+}
+
+/** Draw the number of members at the beginning, and all faults. */
+export function drawTroubles(
+  random: SimulatedRandom,
+  options: TroubleOptions,
+): Pick<Plan, "members" | "faults"> {
+  const { nodes, n, joins, asked, except } = options;
+  const loser = random.fork("faults").integer(nodes); // the same node that `drawFaults` chooses
+  const isChanging = !joins &&
+    (asked ? asked.some((kind) => MEMBERSHIP.has(kind)) : random.fork("changing").next() < CHANGES);
+  const changing = (asked ?? [...MEMBERSHIP]).filter((kind) => !except.includes(kind));
+  const changes = isChanging
+    ? drawChanges(random.fork("changes"), { nodes, n, loser, kinds: changing })
+    : { members: nodes, faults: [] };
+  const members = joins ? 1 + random.fork("members").integer(nodes - 1) : changes.members;
+  const joining = joins ? drawJoins(random.fork("join"), members, nodes) : [];
+  const kinds = (asked ?? FAULT_KINDS).filter((kind) =>
+    !DRAWN_APART.has(kind) && !except.includes(kind) && !(FAULTS[kind].loses && members < FEWEST_TO_LOSE)
+  );
+  const others = drawFaults(random.fork("faults"), { nodes, forMs: FOR_MS, kinds, all: asked !== undefined });
+  const some = (kind: FaultKind, isDrawn: boolean) =>
+    (asked ? asked.includes(kind) : isDrawn && !except.includes(kind))
+      ? drawFaults(random.fork(kind), { nodes, forMs: FOR_MS, kinds: [kind], all: true })
+      : [];
+  const canMove = !joins && !isChanging && !others.some(({ kind }) => FORGETFUL.has(kind));
+  const apart = asked === undefined && !except.includes("kill")
+    ? [
+      ...drawInterruptions(random.fork("interruptions"), changes.faults, nodes),
+      ...drawAbsence(random.fork("absence"), members),
+    ]
+    : [];
+  const faults = [
+    ...others,
+    ...some("stop", random.fork("stops").integer(STOP_EVERY) === 0),
+    ...some("move", canMove),
+    ...joining,
+    ...changes.faults,
+    ...apart,
+  ];
+  return { members, faults: faults.sort((a, b) => a.atMs - b.atMs) };
+}
+
+function drawJoins(random: SimulatedRandom, members: number, nodes: number): Fault[] {
+  const together = random.chance(0.5);
+  return Array.from({ length: nodes - members }, (_, index) => ({
+    kind: "join",
+    atMs: together ? 0 : random.integer(FOUNDING_MS / 2),
+    lastsMs: 0,
+    nodes: [members + index],
+    amount: 0,
+    draw: random.integer(2 ** 31),
+  }));
+}
+
+/** The share of histories with membership changes under load, among those in which no nodes join at the beginning. */
+const CHANGES = 0.75;
+
+/** Options for drawing membership changes. */
+interface ChangeOptions {
+  readonly nodes: number;
+  readonly n: number;
+  /** The only node that may lose its disk. */
+  readonly loser: number;
+  readonly kinds: readonly FaultKind[];
+}
+
+/** The shortest and the longest time between the starts of two changes. */
+const CHANGE_MS = [2_000, 9_000] as const;
+
+/**
+ * Draw some membership changes, one after the other. There are never fewer members than replicas. If a machine is
+ * lost, no change is cancelled, because then the lost machine would have to be removed again.
+ */
+function drawChanges(
+  random: SimulatedRandom,
+  { nodes, n, loser, kinds }: ChangeOptions,
+): { readonly members: number; readonly faults: readonly Fault[] } {
+  if (nodes <= n) return { members: nodes, faults: [] };
+  const members = Math.max(FEWEST_TO_LOSE, n) >= nodes
+    ? nodes
+    : Math.max(FEWEST_TO_LOSE, n) + random.integer(nodes - Math.max(FEWEST_TO_LOSE, n));
+  const present = Array.from({ length: members }, (_, index) => index);
+  const spare = Array.from({ length: nodes - members }, (_, index) => members + index);
+  const faults: Fault[] = [];
+  const push = (kind: FaultKind, atMs: number, ...of: readonly number[]) =>
+    faults.push({
+      kind,
+      atMs: Math.round(atMs),
+      lastsMs: 1,
+      nodes: of,
+      amount: 0,
+      draw: random.integer(2 ** 31),
+    });
+  const isLossy = random.chance(0.5) && kinds.some((kind) => FAULTS[kind].loses);
+  let atMs = random.between(...CHANGE_MS);
+  for (let left = 1 + random.integer(3); left > 0; left--, atMs += random.between(...CHANGE_MS)) {
+    const canLose = isLossy && present.includes(loser) && present.length >= FEWEST_TO_LOSE;
+    const possible = kinds.filter((kind) =>
+      kind === "join"
+        ? spare.length > 0
+        : kind === "replace" || kind === "succeed"
+        ? canLose && spare.length > 0
+        : kind === "leave"
+        ? present.length > n
+        : kind === "force-remove" && canLose && present.length > n
+    );
+    if (possible.length === 0) break;
+    const losing = possible.filter((kind) => FAULTS[kind].loses);
+    const kind = random.pick(losing.length > 0 && random.chance(0.7) ? losing : possible);
+    const isCancelled = !isLossy && kinds.includes("cancel") && random.chance(0.3);
+    const goes = FAULTS[kind].loses ? loser : random.pick(present);
+    if (kind === "join" || kind === "replace" || kind === "succeed") {
+      const comes = spare.shift()!;
+      if (kind === "join") push(kind, atMs, comes);
+      else push(kind, atMs, goes, comes);
+      if (!isCancelled) present.push(comes);
+    } else push(kind, atMs, goes);
+    if (kind !== "join") present.splice(present.indexOf(goes), 1);
+    if (isCancelled) push("cancel", atMs + random.between(100, 2_000), random.pick(present));
+  }
+  return { members, faults };
+}
+
+/** Among these histories, the share in which machines die while partitions move. */
+const INTERRUPTIONS = 0.5;
+
+/** When a machine may die, counted from the start of a change. Partitions move in the first second or two. */
+const INTERRUPTED_MS = [50, 2_500] as const;
+
+/** How long the process is down. It returns before the other nodes have noticed, or long after. */
+const BACK_MS = [10, 4_000] as const;
+
+/** Let machines die while partitions move: those that give partitions away, those that take them, and others. */
+function drawInterruptions(random: SimulatedRandom, changes: readonly Fault[], nodes: number): Fault[] {
+  if (!random.chance(INTERRUPTIONS)) return [];
+  return changes.filter(({ kind }) => kind !== "cancel").map((change) => {
+    const { kind, atMs } = change;
+    // A lost machine cannot die again.
+    const sides = kind === "replace" ? change.nodes.slice(1) : kind === "force-remove" ? [] : change.nodes;
+    const victim = sides.length > 0 && random.chance(0.7) ? random.pick(sides) : random.integer(nodes);
+    const [shortest, longest] = BACK_MS;
+    return {
+      kind: random.chance(0.5) ? "kill" : "power",
+      atMs: Math.round(atMs + random.between(...INTERRUPTED_MS)),
+      lastsMs: Math.round(shortest * (longest / shortest) ** random.next()),
+      nodes: [victim],
+      amount: 0,
+      draw: random.integer(2 ** 31),
+    };
+  });
+}
+
+/** In one of this many histories, a member is away for a long time. */
+const ABSENCE_EVERY = 4;
+
+/** Long enough for limited buffers to fill up, and for waiting requests to time out. */
+const ABSENCE_MS = [12_000, 22_000] as const;
+
+function drawAbsence(random: SimulatedRandom, members: number): Fault[] {
+  if (random.integer(ABSENCE_EVERY) > 0) return [];
+  const lastsMs = Math.round(random.between(...ABSENCE_MS));
+  return [{
+    kind: random.chance(0.5) ? "kill" : "power",
+    atMs: Math.round(random.between(0, FOR_MS - lastsMs)),
+    lastsMs,
+    nodes: [random.integer(members)],
+    amount: 0,
+    draw: random.integer(2 ** 31),
+  }];
+}

@@ -1,0 +1,80 @@
+/**
+ * The kinds of histories. A mixed history has a little of everything. Every other kind combines certain problems
+ * that seldom coincide by chance.
+ *
+ * To add a kind, name it in {@link KIND_NAMES}, describe it in {@link KINDS}, and let {@link drawKind} choose it.
+ */
+
+import type { FaultKind } from "../../../actors/simulated/faults.ts";
+import type { SimulatedRandom } from "../../../actors/simulated/random.ts";
+import { withCallOptions } from "./call_options.ts";
+import { withOperators } from "./operators.ts";
+import type { Plan } from "./plan.ts";
+import { withBursts, withLargeValues, withManyPages } from "./storage_kinds.ts";
+import { withTwoLosers } from "./two_losers.ts";
+import { withTypes } from "./typed_calls.ts";
+
+/** The names of all kinds. */
+export const KIND_NAMES = [
+  "mixed",
+  "large",
+  "bursts",
+  "pages",
+  "options",
+  "operators",
+  "types",
+  "losers",
+] as const;
+
+/** One of {@link KIND_NAMES}. */
+export type KindName = (typeof KIND_NAMES)[number];
+
+/** How to make plans of one kind. */
+export interface HistoryKind {
+  /** A description for people. */
+  readonly what: string;
+  /** Use all of these kinds of faults, and no others. Default: the same as in a mixed history. */
+  readonly faults?: readonly FaultKind[];
+  /** Whether half of these histories use another engine than the default. */
+  readonly hasAnyEngine?: boolean;
+  /** Turns a drawn plan into one of this kind. */
+  readonly adjust?: (plan: Plan, random: SimulatedRandom) => Plan;
+}
+
+/** All kinds, by name. */
+export const KINDS: Readonly<Record<KindName, HistoryKind>> = {
+  mixed: { what: "a little of everything" },
+  large: { what: "large values where power fails", faults: ["power", "all-power"], adjust: withLargeValues },
+  bursts: {
+    what: "bursts on few keys, slow disks, a power cut at the end",
+    faults: [],
+    hasAnyEngine: true,
+    adjust: withBursts,
+  },
+  pages: { what: "lists of many pages, in two partitions", adjust: withManyPages },
+  options: {
+    what: "values that expire, bad contexts, strict and sloppy calls",
+    hasAnyEngine: true,
+    adjust: withCallOptions,
+  },
+  operators: {
+    what: "several operators change the members at once, and votes are disturbed",
+    adjust: withOperators,
+  },
+  types: { what: "counters, items under a key, and strings that expire", adjust: withTypes },
+  losers: { what: "two members lose their stores while others join and leave", adjust: withTwoLosers },
+};
+
+/** If no kind is asked for, one of this many histories has values that merge themselves. */
+const TYPES_EVERY = 6;
+/** One of this many of the others has two members that lose their stores. */
+const LOSERS_EVERY = 20;
+/** Half of the others are of these kinds. */
+const USUAL: readonly KindName[] = ["options", "pages", "bursts", "large", "operators"];
+
+/** Draw the kind of a history for which none was asked. */
+export function drawKind(random: SimulatedRandom): KindName {
+  if (random.fork("types").integer(TYPES_EVERY) === 0) return "types";
+  if (random.fork("losers").integer(LOSERS_EVERY) === 0) return "losers";
+  return random.chance(0.5) ? "mixed" : random.pick(USUAL);
+}

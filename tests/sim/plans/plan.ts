@@ -1,0 +1,175 @@
+/**
+ * A plan contains everything that determines one history, as plain data. A seed gives a plan, and a plan gives a
+ * history. Both steps are functions: the same input gives the same output. Leaving out one part of a plan does not
+ * change the others. So the plan of a failure can be reduced (`shrink.ts`), written to a file, and played again.
+ */
+
+import { type Fault, type FaultKind, FAULTS, losersOf } from "../../../actors/simulated/faults.ts";
+import { SimulatedRandom } from "../../../actors/simulated/random.ts";
+import { DEFAULT_ENGINE, type EngineName } from "../../../storage/engines.ts";
+import { drawWorkload, FOR_MS, FOUNDING_MS, withGraves } from "./draw_calls.ts";
+import { drawTroubles, FEWEST_TO_LOSE } from "./draw_faults.ts";
+import type { KeyType } from "./key_types.ts";
+import { drawKind, type KindName, KINDS } from "./kinds.ts";
+
+/** One call of a client. */
+export interface PlannedCall {
+  /**
+   * When the call is made, in milliseconds after the start. It is later if the client's previous call
+   * has not ended.
+   */
+  readonly atMs: number;
+  /**
+   * The kind of call. `add` increments a counter, `range` lists the items of a key, and `expire` changes when a string
+   * expires.
+   */
+  readonly kind: "get" | "put" | "del" | "add" | "range" | "expire";
+  /** The number of the key. */
+  readonly key: number;
+  /** Whether the call uses the context of this client's last read of the key. */
+  readonly informed: boolean;
+  /** R or W of this call; 0 for the cluster's default. */
+  readonly quorum: number;
+  /** The size of the value, in bytes. */
+  readonly sizeBytes: number;
+  /** Whether stand-ins count for this call; absent: the cluster's default. */
+  readonly sloppy?: boolean;
+  /** The value expires after this time. Absent: it never expires, or an updated value keeps its expiry. */
+  readonly ttlMs?: number;
+  /** Send a context of another key, or a damaged one; absent: send no bad context. */
+  readonly badContext?: "foreign" | "damaged";
+}
+
+/** Everything that determines one history. */
+export interface Plan {
+  /**
+   * The seed of the plan. It also decides what is not planned, for example delays, ids, and what a crash
+   * leaves on disk.
+   */
+  readonly seed: number;
+  /** The kind of history. Default: "mixed". */
+  readonly kind?: KindName;
+  /** The number of machines. */
+  readonly nodes: number;
+  /** How many machines are members when the clients begin. Each other machine joins if a `join` fault says so. */
+  readonly members: number;
+  /** The storage engine. */
+  readonly engine: EngineName;
+  /** The number of partitions. Default: {@link PARTITIONS}. */
+  readonly partitions?: number;
+  /**
+   * The most keys that a node reads from its engine at once, and therefore copies, lists or delivers at once.
+   * Default: as in real nodes.
+   */
+  readonly pageKeys?: number;
+  /** Whether every acknowledgement is compared with the disks; see `durability.ts`. Default: false. */
+  readonly isWatched?: boolean;
+  /** The number of replicas, and the default R and W. */
+  readonly quorum: { readonly n: number; readonly r: number; readonly w: number };
+  /** Whether stand-ins may take writes for replicas that are away. */
+  readonly sloppy: boolean;
+  /** How many bytes of hints each node may keep; 0 for the limit of real nodes. */
+  readonly hintBytes: number;
+  /** The number of keys. */
+  readonly keys: number;
+  /** The type of each key. Default: clients only put, get and delete keys. */
+  readonly types?: readonly KeyType[];
+  /** The timeout of each call, in milliseconds. */
+  readonly timeoutMs: number;
+  /** The calls of each client, in order. */
+  readonly clients: readonly (readonly PlannedCall[])[];
+  /** Whether clients write with `set`, `delete` and `update`, instead of with `put` and contexts. */
+  readonly replaces?: boolean;
+  /** The faults, in order. */
+  readonly faults: readonly Fault[];
+  /** The minimum duration of clients and faults, in simulated milliseconds. */
+  readonly forMs: number;
+}
+
+/** Options for drawing a plan. The seed decides everything else. */
+export interface PlanOptions {
+  /** The kind of history. Default: "mixed" if `faults` is given, otherwise drawn from the seed. */
+  readonly kind?: KindName;
+  /** The number of machines. */
+  readonly nodes?: number;
+  /** The minimum number of calls of all clients together. */
+  readonly ops?: number;
+  /** The storage engine. */
+  readonly engine?: EngineName;
+  /** Use all of these kinds of faults, and no others. */
+  readonly faults?: readonly FaultKind[];
+  /** Use none of these kinds of faults. */
+  readonly except?: readonly FaultKind[];
+}
+
+/** The number of partitions. It is small, because histories test versions, and a small ring needs less work. */
+export const PARTITIONS = 16;
+
+const FEWEST_NODES = 3;
+const MOST_NODES = 7;
+const OPS = 200;
+/** In one of this many histories, nodes join at the beginning. */
+const JOIN_EVERY = 2;
+/** In one of this many histories, clients write with `set`, `delete` and `update`. */
+const REPLACE_EVERY = 2;
+/** One of this many histories has strict quorums. */
+const STRICT_EVERY = 2;
+/**
+ * In one of this many histories, hint stores have room for only {@link SMALL_HINTS} bytes, so that they
+ * are soon full.
+ */
+const SMALL_HINTS_EVERY = 4;
+const SMALL_HINTS = 600;
+
+/** The engines to draw from, for kinds of histories with `hasAnyEngine`. Half of them get the default engine. */
+const SOME_ENGINES = ["lsm", "lsm", "bitcask", "memory"] as const;
+
+/** Draw a plan from a seed. */
+export function planOf(seed: number, options: PlanOptions = {}): Plan {
+  const { except = [] } = options;
+  const random = new SimulatedRandom(`plan/${seed}/kind`);
+  const kind = options.kind ?? (options.faults ? "mixed" : drawKind(random.fork("drawn")));
+  const { faults, hasAnyEngine = false, adjust = (plan) => plan } = KINDS[kind];
+  const engine = hasAnyEngine ? random.fork("engine").pick(SOME_ENGINES) : DEFAULT_ENGINE;
+  const plan = adjust(drawPlan(seed, { engine, ...options, ...(faults && { faults }) }), random);
+  return { ...plan, kind, faults: plan.faults.filter(({ kind }) => !except.includes(kind)) };
+}
+
+/** Draw a plan, before its kind of history adjusts it. */
+function drawPlan(seed: number, options: PlanOptions): Plan {
+  const random = new SimulatedRandom(`plan/${seed}`);
+  const { except = [], ops = OPS, engine = DEFAULT_ENGINE } = options;
+  const nodes = options.nodes ?? FEWEST_NODES + random.integer(MOST_NODES - FEWEST_NODES + 1);
+  const asked = options.faults?.filter((kind) => !except.includes(kind));
+  const joins = asked
+    ? asked.includes("join")
+    : !except.includes("join") && random.fork("joins").integer(JOIN_EVERY) === 0;
+  const hot = drawWorkload(random.fork("workload"), ops, joins);
+  const work = ops < OPS ? hot : withGraves(hot, random.fork("graves"), joins ? FOUNDING_MS : 0);
+  return {
+    seed,
+    nodes,
+    engine,
+    sloppy: random.fork("sloppy").integer(STRICT_EVERY) > 0,
+    hintBytes: random.fork("hints").integer(SMALL_HINTS_EVERY) === 0 ? SMALL_HINTS : 0,
+    ...work,
+    replaces: random.fork("verbs").integer(REPLACE_EVERY) === 0,
+    ...drawTroubles(random, { nodes, n: work.quorum.n, joins, asked, except }),
+    forMs: FOR_MS,
+  };
+}
+
+/**
+ * Whether a plan expects no more than denamo promises. This is so for every plan that is drawn. Nodes may lose data
+ * only if there are at least {@link FEWEST_TO_LOSE} members: one node, or fewer than W in the kind `losers`.
+ */
+export function isFair({ kind, quorum, members, faults }: Plan): boolean {
+  const losers = new Set(faults.filter(({ kind }) => FAULTS[kind].loses).flatMap(losersOf));
+  const most = kind === "losers" ? quorum.w - 1 : 1;
+  return losers.size === 0 || (losers.size <= most && members >= FEWEST_TO_LOSE);
+}
+
+/** The number of calls in a plan. */
+export function callsOf({ clients }: Plan): number {
+  return clients.reduce((sum, calls) => sum + calls.length, 0);
+}

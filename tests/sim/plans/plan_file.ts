@@ -1,0 +1,134 @@
+/**
+ * Reads and writes plans as files. The plan of a failure is written, so that it can be played again. A file may
+ * have been edited by hand. So every field is checked, and the error names the first one that is wrong.
+ */
+
+import {
+  exact,
+  flag,
+  integer,
+  list,
+  oneOf,
+  optional,
+  type Shape,
+  shape,
+  ShapeError,
+} from "../../../actors/runtime/shape.ts";
+import { type Fault, faultShape } from "../../../actors/simulated/faults.ts";
+import { ENGINES } from "../../../storage/engines.ts";
+import { counted } from "../../../cli/paint.ts";
+import { KEY_TYPES } from "./key_types.ts";
+import { KIND_NAMES } from "./kinds.ts";
+import { callsOf, type Plan } from "./plan.ts";
+
+/** The largest number of machines in a plan. */
+export const MOST_NODES = 16;
+const MOST_CALLS = 100_000;
+/**
+ * The longest duration in a plan. `Cluster.run` limits the time of a history, including everything that follows it.
+ */
+const MOST_MS = 300_000;
+
+/** One day. A value with this time to live does not expire within a history. */
+const MOST_TTL_MS = 24 * 3_600_000;
+
+const ms = integer(0, MOST_MS);
+
+const plan = exact({
+  seed: integer(0),
+  kind: optional(oneOf(...KIND_NAMES)),
+  nodes: integer(1, MOST_NODES),
+  members: integer(1, MOST_NODES),
+  engine: optional(oneOf(...ENGINES)),
+  partitions: optional(integer(1, 256)),
+  pageKeys: optional(integer(1, 1_000)),
+  isWatched: optional(flag),
+  quorum: exact({ n: integer(1, 16), r: integer(1, 16), w: integer(1, 16) }),
+  sloppy: optional(flag),
+  hintBytes: optional(integer(0, 1 << 30)),
+  keys: integer(1, 1_000),
+  types: optional(list(oneOf(...KEY_TYPES), 1_000)),
+  timeoutMs: integer(1, MOST_MS),
+  clients: list(
+    list(
+      exact({
+        atMs: ms,
+        kind: oneOf("get", "put", "del", "add", "range", "expire"),
+        key: integer(0, 999),
+        informed: flag,
+        quorum: integer(0, 16),
+        sizeBytes: integer(0, 8 << 20),
+        sloppy: optional(flag),
+        ttlMs: optional(integer(1, MOST_TTL_MS)),
+        badContext: optional(oneOf("foreign", "damaged")),
+      }),
+      MOST_CALLS,
+    ),
+    1_000,
+  ),
+  replaces: optional(flag),
+  faults: faultsOf(MOST_NODES),
+  forMs: ms,
+});
+
+/** The format of a list of faults for this many machines. */
+function faultsOf(machines: number): Shape<readonly Fault[]> {
+  return list(faultShape(machines, ms), MOST_CALLS);
+}
+
+/** Return the text of a plan's file. */
+export function writePlan(plan: Plan): string {
+  return `${JSON.stringify(plan, null, 2)}\n`;
+}
+
+/**
+ * Read a plan from the text of its file.
+ *
+ * @throws {Error} if the plan is not valid; the message says why
+ */
+export function readPlan(text: string): Plan {
+  let value: unknown;
+  try {
+    value = JSON.parse(text);
+  } catch (error) {
+    throw new Error(`it is not JSON: ${(error as Error).message}`);
+  }
+  try {
+    // Old plan files lack these fields.
+    const read = { engine: "memory" as const, sloppy: false, hintBytes: 0, ...shape(plan, value) };
+    if (read.members > read.nodes) throw new Error(`members: ${read.members} of ${read.nodes} nodes`);
+    const { n, r, w } = read.quorum;
+    if (r > n || w > n) throw new Error(`quorum: R ${r} and W ${w} of N ${n}`);
+    if (read.types && read.types.length !== read.keys) {
+      throw new Error(`types: ${read.types.length} for ${read.keys} keys`);
+    }
+    faultsOf(read.nodes)(read.faults, "faults");
+    for (const calls of read.clients) {
+      const key = calls.findIndex((call) => call.key >= read.keys);
+      if (key >= 0) throw new Error(`key ${calls[key]!.key} of ${read.keys} keys`);
+    }
+    return { ...read, clients: read.clients.map(byTime), faults: byTime(read.faults) };
+  } catch (error) {
+    if (error instanceof ShapeError) throw new Error(`it is no plan: ${error.message}`);
+    throw error;
+  }
+}
+
+/** Sort by time, because a plan that was edited by hand may have another order. */
+function byTime<T extends { readonly atMs: number }>(some: readonly T[]): T[] {
+  return some.toSorted((a, b) => a.atMs - b.atMs);
+}
+
+/** Describe a plan in a few lines, for people. */
+export function describePlan(plan: Plan): string {
+  const { kind = "mixed", nodes, members, engine, keys, timeoutMs, clients, faults, forMs } = plan;
+  const { n, r, w } = plan.quorum;
+  const kinds = [...Map.groupBy(faults, ({ kind }) => kind)].map(([kind, some]) => `${kind} ${some.length}`);
+  return [
+    `seed ${plan.seed}${kind === "mixed" ? "" : `, ${kind}`}: ${counted(nodes, "node")}, ` +
+    `${members} of them members at first; N ${n}, R ${r}, W ${w}; ${engine}`,
+    `  ${counted(clients.length, "client")}, ${counted(callsOf(plan), "call")} of ${counted(keys, "key")}, ` +
+    `${timeoutMs} ms for each; ${forMs} ms in all`,
+    `  ${counted(faults.length, "fault")}${kinds.length > 0 ? `: ${kinds.join(", ")}` : ""}`,
+  ].join("\n");
+}

@@ -1,0 +1,157 @@
+/** Shrinking of plans that fail: mostly with invented failures, and once with a real one. */
+
+import fc from "fast-check";
+import { WriteQuorum } from "../../../actors/coordinator/write_quorum.ts";
+import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { FAULTS } from "../../../actors/simulated/faults.ts";
+import { callsOf, isFair, type Plan, planOf } from "./plan.ts";
+import { shrink } from "./shrink.ts";
+import { failsAs, judge } from "../checkers/verdict.ts";
+
+/** An invented failure occurs if a plan has all these faults (given by `draw`) and calls (given by `atMs`). */
+interface Needs {
+  readonly faults: ReadonlySet<number>;
+  readonly calls: ReadonlySet<number>;
+}
+
+/** The random input of {@link made}. */
+const CASE = fc.record({
+  seed: fc.nat(10_000),
+  ops: fc.integer({ min: 1, max: 60 }),
+  faults: fc.array(fc.nat(), { maxLength: 4 }),
+  calls: fc.array(fc.nat(), { maxLength: 5 }),
+});
+
+/** Create a plan in which every call has its own time, and choose the faults and calls that a failure needs. */
+function made({ seed, ops, faults, calls }: typeof CASE extends fc.Arbitrary<infer T> ? T : never) {
+  let dueMs = 0;
+  const drawn = planOf(seed, { ops });
+  const clients = drawn.clients.map((calls) => calls.map((call) => ({ ...call, atMs: dueMs++ })));
+  const plan: Plan = { ...drawn, clients };
+  const needs: Needs = {
+    faults: new Set(faults.map((n) => plan.faults[n % plan.faults.length]!.draw)),
+    calls: new Set(calls.map((n) => n % dueMs)),
+  };
+  return { plan, needs };
+}
+
+function has({ faults, clients }: Plan, needs: Needs): boolean {
+  const draws = new Set(faults.map(({ draw }) => draw));
+  const times = new Set(clients.flat().map(({ atMs }) => atMs));
+  return needs.faults.isSubsetOf(draws) && needs.calls.isSubsetOf(times);
+}
+
+/** All plans that have one fault or one call less than this one. */
+function oneLess(plan: Plan): Plan[] {
+  return [
+    ...plan.faults.map((_, at) => ({ ...plan, faults: plan.faults.toSpliced(at, 1) })),
+    ...plan.clients.flatMap((calls, client) =>
+      calls.map((_, at) => ({ ...plan, clients: plan.clients.with(client, calls.toSpliced(at, 1)) }))
+    ),
+  ];
+}
+
+const BUDGET = 20_000;
+
+Deno.test("a minimized failing test plan has only the faults and calls that the failure needs", async () => {
+  await fc.assert(fc.asyncProperty(CASE, async (one) => {
+    const { plan, needs } = made(one);
+    const shrunk = await shrink(plan, { runs: BUDGET, fails: (plan) => Promise.resolve(has(plan, needs)) });
+    assert(shrunk.isMinimal);
+    assertEquals(new Set(shrunk.plan.faults.map(({ draw }) => draw)), needs.faults);
+    assertEquals(new Set(shrunk.plan.clients.flat().map(({ atMs }) => atMs)), needs.calls);
+    // Keys of different types cannot become one.
+    const used = new Set(shrunk.plan.clients.flat().map(({ key }) => key));
+    assertEquals(shrunk.plan.keys, shrunk.plan.types ? Math.max(1, used.size) : 1);
+    assertEquals([shrunk.plan.nodes, shrunk.plan.members], [1, 1]);
+  }));
+});
+
+Deno.test("a minimized test plan still fails and has no needless step, even if the failure is erratic", async () => {
+  await fc.assert(
+    fc.asyncProperty(CASE, fc.integer({ min: 2, max: 5 }), async (one, modulus) => {
+      const { plan, needs } = made(one);
+      const whim = (callsOf(plan) + plan.faults.length) % modulus;
+      const fails = (plan: Plan) =>
+        has(plan, needs) && (callsOf(plan) + plan.faults.length) % modulus === whim;
+      const shrunk = await shrink(plan, { runs: BUDGET, fails: (plan) => Promise.resolve(fails(plan)) });
+      assert(shrunk.isMinimal && fails(shrunk.plan));
+      assertEquals(oneLess(shrunk.plan).filter(fails), []);
+    }),
+  );
+});
+
+Deno.test("minimizing a failing test plan gives the same result with sequential and parallel runs", async () => {
+  await fc.assert(
+    fc.asyncProperty(CASE, fc.integer({ min: 2, max: 7 }), async (one, atOnce) => {
+      const { plan, needs } = made(one);
+      const fails = (plan: Plan) => Promise.resolve(has(plan, needs));
+      const [alone, together] = [await shrink(plan, { fails }), await shrink(plan, { fails, atOnce })];
+      if (alone.isMinimal && together.isMinimal) assertEquals(together.plan, alone.plan);
+    }),
+    { numRuns: 30 },
+  );
+});
+
+Deno.test("minimizing a test plan stops at its limit of runs, and returns a plan that still fails", async () => {
+  await fc.assert(fc.asyncProperty(CASE, fc.nat(80), async (one, runs) => {
+    const { plan, needs } = made(one);
+    let tried = 0;
+    const fails = (plan: Plan) => {
+      tried++;
+      return Promise.resolve(has(plan, needs));
+    };
+    const shrunk = await shrink(plan, { fails, runs, atOnce: 2 });
+    assertEquals(tried, shrunk.runs);
+    assert(tried <= runs && has(shrunk.plan, needs));
+  }));
+});
+
+Deno.test("minimizing a test plan never lets more nodes lose data than a cluster can survive", async () => {
+  for (let seed = 1; seed <= 50; seed++) {
+    const plan = planOf(seed);
+    assert(isFair(plan));
+    const loses = (plan: Plan) => plan.faults.some(({ kind }) => FAULTS[kind].loses);
+    const fails = (smaller: Plan) => {
+      assert(isFair(smaller));
+      return Promise.resolve(loses(smaller) === loses(plan));
+    };
+    const small = await shrink(plan, { fails, isFair });
+    assert(small.isMinimal);
+    assertEquals(small.plan.members, loses(plan) ? 3 : 1);
+  }
+});
+
+Deno.test("a test plan whose failure depends on chance can be minimized by trying several seeds", async () => {
+  const plan = planOf(1);
+  // Every plan fails with every second seed, whatever it contains.
+  const fails = (plan: Plan) => Promise.resolve((plan.seed + callsOf(plan) + plan.faults.length) % 2 === 0);
+  const [once, twice] = [await shrink(plan, { fails }), await shrink(plan, { fails, chances: 2 })];
+  assertEquals([callsOf(twice.plan), twice.plan.faults.length], [0, 0]);
+  assert(callsOf(once.plan) + once.plan.faults.length <= 1);
+});
+
+Deno.test("shrinking: a failing history of a planted bug is cut down to at most six steps (calls and faults together)", async () => {
+  const cores = {
+    coordinator: {
+      writeQuorum: (options: ConstructorParameters<typeof WriteQuorum>[0]) =>
+        new WriteQuorum({ ...options, needed: 1 }),
+    },
+  };
+  const LOST = "an acknowledged write is lost";
+  const fails = async (plan: Plan) => failsAs(await judge(plan, { cores }), LOST);
+  let plan: Plan;
+  // Seed 5 fails, too, but needs 16 calls to fail reliably.
+  for (let seed = 6;; seed++) {
+    const faults = ["power", "two-way", "crash", "delay"] as const;
+    plan = planOf(seed, { nodes: 3, ops: 60, engine: "memory", faults });
+    if (await fails(plan)) break;
+  }
+  let smallest = plan;
+  const isSmall = () => callsOf(smallest) + smallest.faults.length <= 6;
+  const onStep = (_: number, plan: Plan) => void (smallest = plan);
+  const shrunk = await shrink(plan, { fails, runs: 800, chances: 5, onStep, isOver: isSmall });
+  assert(await fails(shrunk.plan));
+  assert(isSmall(), JSON.stringify(shrunk));
+  assert(!failsAs(await judge(shrunk.plan), LOST), "without the bug, the plan does not fail");
+});

@@ -1,0 +1,54 @@
+/** Plans calls for keys whose values merge themselves (`key_types.ts`). */
+
+import type { SimulatedRandom } from "../../../actors/simulated/random.ts";
+import { ttlOf, withOneWrongClock } from "./call_options.ts";
+import { KEY_TYPES, type KeyType } from "./key_types.ts";
+import type { Plan, PlannedCall } from "./plan.ts";
+
+/** The most writes of all counters together. A counter cannot hold 10^308. */
+const MOST_AMOUNTS = 300;
+/** The share of a counter's writes that are increments, and of an item's reads that list all items. */
+const INCREMENTS = 0.75;
+const LISTINGS = 0.4;
+/** The share of a string's writes that change only when it expires. Some of them let it never expire. */
+const EXPIRIES = 0.5;
+const PERSISTS = 0.3;
+/** The share of values that expire. */
+const EXPIRING = 0.25;
+/** In half of the histories, replicas list so few keys at a time that a listing has several pages. */
+const PAGE_KEYS = 2;
+/** The Redis port has this timeout for all commands. */
+const TIMEOUT_MS = 5_000;
+
+/** Give each key of a plan a type, and change its calls to calls for this type. */
+export function withTypes(plan: Plan, random: SimulatedRandom): Plan {
+  const turn = random.integer(KEY_TYPES.length);
+  const types = Array.from({ length: plan.keys }, (_, key) => KEY_TYPES[(key + turn) % KEY_TYPES.length]!);
+  let amounts = 0;
+  const clients = plan.clients.map((calls, index) => {
+    const own = random.fork(`client${index}`);
+    return calls.map((call) => {
+      const typed = typedCall(call, types[call.key]!, own);
+      const isAmount = types[call.key] === "counter" && (typed.kind === "put" || typed.kind === "add");
+      return isAmount && ++amounts > MOST_AMOUNTS ? { ...typed, kind: "get" as const } : typed;
+    });
+  });
+  const faults = withOneWrongClock(plan, random.fork("clock"));
+  const pages = random.fork("pages").chance(0.5) ? { pageKeys: PAGE_KEYS } : {};
+  return { ...plan, ...pages, types, clients, faults, replaces: true, timeoutMs: TIMEOUT_MS };
+}
+
+function typedCall(call: PlannedCall, type: KeyType, random: SimulatedRandom): PlannedCall {
+  const { kind } = call;
+  const plain = { ...call, quorum: 0 };
+  if (type === "item") return kind === "get" && random.chance(LISTINGS) ? { ...plain, kind: "range" } : call;
+  const isChange = random.chance(type === "counter" ? INCREMENTS : EXPIRIES);
+  const ttlMs = ttlOf(random);
+  const expires = random.chance(EXPIRING);
+  const isPersist = random.chance(PERSISTS);
+  const blind = { ...plain, informed: false, sizeBytes: 0 };
+  if (kind !== "put") return blind;
+  if (!isChange) return { ...blind, ...(expires && { ttlMs }) };
+  if (type === "counter") return { ...blind, kind: "add" };
+  return { ...blind, kind: "expire", ...(!isPersist && { ttlMs }) };
+}

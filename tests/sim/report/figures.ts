@@ -1,0 +1,64 @@
+/** Counts what happened in a history besides faults: siblings, repairs, restarts, and other events. */
+
+import type { Cluster } from "../../../net/cluster/cluster.ts";
+import type { Ending, NodeView } from "../checkers/checkers.ts";
+import type { Operation } from "../checkers/history.ts";
+import { resumedMoves } from "./census.ts";
+
+/**
+ * These events need nodes that are not replicas of a key. They count hints, and writes that stand-ins acknowledged.
+ */
+export const HINT_FIGURES = ["hints taken", "hints delivered", "hints refused", "sloppy writes"] as const;
+
+/** The events that are counted in every history, besides faults. Over many histories, each must occur. */
+export const FIGURES = [
+  "operations",
+  "failovers",
+  "siblings",
+  "quorum failures",
+  "repairs",
+  "restarts",
+  "joins",
+  "leaves",
+  "resumed moves",
+  "tombstones collected",
+  ...HINT_FIGURES,
+] as const;
+
+/** One of {@link FIGURES}. */
+export type Figure = (typeof FIGURES)[number];
+
+const QUORUM_FAILURES = /quorum-unmet|unavailable|timeout/;
+
+/** Count the events. Nodes count from their last start, so events before that are missing. */
+export function figuresOf(
+  operations: readonly Operation[],
+  cluster: Cluster,
+  { nodes }: Ending,
+  endsMs: readonly number[],
+): Readonly<Record<Figure, number>> {
+  const sum = (of: (view: NodeView) => number) => nodes.reduce((total, view) => total + of(view), 0);
+  return {
+    operations: operations.filter(({ outcome }) => outcome === "ok").length,
+    failovers: sum(({ status }) => status.coordinator.failovers),
+    siblings: operations.filter(({ values }) => values.length > 1).length,
+    "quorum failures": sum(({ status: { coordinator: { failures } } }) =>
+      Object.entries(failures).reduce((total, [code, n]) => total + (QUORUM_FAILURES.test(code) ? n : 0), 0)
+    ),
+    repairs: sum(({ status }) => status.coordinator.readRepairs),
+    restarts: cluster.restarts,
+    "hints taken": sum(({ status }) => status.hints.taken),
+    "hints delivered": sum(({ status }) => status.hints.delivered),
+    "hints refused": sum(({ status }) => status.hints.refused),
+    "sloppy writes": sum(({ status }) => status.coordinator.sloppyPuts),
+    joins: joinsOf(cluster),
+    "tombstones collected": sum(({ status }) => status.store.tombstones.collected),
+    leaves: cluster.troubles.filter(({ what }) => what === "leaves" || what === "is removed").length,
+    "resumed moves": resumedMoves(cluster.troubles, endsMs),
+  };
+}
+
+/** How many nodes joined after the beginning. */
+export function joinsOf({ troubles }: Cluster): number {
+  return troubles.filter(({ what }) => what === "is a member").length;
+}
