@@ -187,7 +187,7 @@ export class HashTree {
     if (leaves.at(-1)!.keys === 0) leaves.pop();
     else leaves.at(-1)!.upTo = inside.at(-1)!.key.slice();
     const rest: Leaf = { ...this.#leaves[index]! };
-    // If this part alone has more keys than the leaf's digest counts, that digest was wrong. Then `rest` is unknown.
+    // If more keys were found than the whole leaf should have, its key count was wrong. So the rest must be read, too.
     rest.isKnown &&= found.keys <= rest.keys;
     if (rest.isKnown) add(rest, -found.keys, -found.low, -found.high);
     this.#replace(index, [...leaves, rest]);

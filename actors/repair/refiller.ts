@@ -193,9 +193,11 @@ export function fateOf(
 }
 
 /**
- * Decides for each possibly outdated partition whether to merge or drop the local copy, after asking the other owners.
- * If all owners answer, also tells the store to rewrite its damaged files. The rewrite can mark more partitions as
- * outdated. Those refuse writes until the next call of this function decides on them.
+ * Asks the other owners, and then decides for each possibly outdated partition whether to merge or drop the local copy.
+ *
+ * Also tells the store to rewrite its damaged files. A rewrite drops damaged records, which may uncover older ones. So
+ * more partitions may become outdated, and refuse writes until the next call. That call needs answers from all owners,
+ * so the rewrite begins only if they all answer now.
  */
 export async function resolveOutdated(
   context: Pick<ActorContext<Protocol>, "ref">,

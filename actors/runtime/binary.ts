@@ -28,7 +28,7 @@ export interface Layout<T> {
   read(from: ByteReader, flags?: number): T;
   /** Whether `read` may return undefined. A struct then leaves the field out. */
   readonly isOptional?: boolean;
-  /** The flags that belong to this field. */
+  /** A struct has one set of flag bits for all its fields. This mask selects the bits that this field uses. */
   readonly mask?: number;
   /** Returns the flags to set for this value. */
   flagsOf?(to: ByteWriter, value: T): number;
@@ -79,7 +79,7 @@ export function hex(sizeBytes: number): Layout<string> {
   return { write: (to, value) => to.hex(value), read: (from) => from.hex(sizeBytes) };
 }
 
-/** Bytes after their length. */
+/** A byte array with a length prefix. */
 export function sized(length: Layout<number>): Layout<Uint8Array> {
   return {
     write(to, value) {

@@ -50,7 +50,7 @@ export const server = command({
     const input = flags["stop-with-input"] === true ? [terminal.readInput()] : [];
     const stopped = Promise.race([signalled, ...input]).then(() => {});
     const started = context.startNode({ ...nodeOptions(config), ...keys }).catch(async (error) => {
-      // A start that fails late has founded the cluster already. Warn now, because the next start finds data.
+      // The failed start may have created the data directory. Then no later start prints the warning, so print it now.
       if (founds && !await isNew(config, context)) say(FOUNDS);
       const { asRefusal } = await import("../../actors/node/offline/directory.ts");
       throw new CommandError(asRefusal(settings.dataDirectory(config), error));

@@ -107,7 +107,7 @@ export class Hints {
   /** See `Engine.verify`. Also replaces wrong hint files, and removes the hint files of damaged segments. */
   async verify(journal: Journal, onProgress: (fraction: number) => void): Promise<Damage[]> {
     const damage: Damage[] = [];
-    /** Encodes the correct hint file for the segment that is being read. Null if this segment is damaged. */
+    /** Computes what the hint file of the current segment should contain. Null if this segment is damaged. */
     let encoder: HintEncoder | null = new HintEncoder(() => {});
     await journal.inspect(onProgress, ({ number }, found) => {
       const content = found.kind === "record" ? decodeRecord(found) : null;

@@ -37,7 +37,7 @@ import { copyTree, verifyTree } from "./whole_store.ts";
 import { delayOf } from "./write_control.ts";
 
 const DONE = Promise.resolve();
-/** `close` flushes the memtables if the log is longer than this. A shorter log is replayed in a few milliseconds. */
+/** `close` flushes the memtables if the log has at least this size. A shorter log is replayed in a few milliseconds. */
 const SHORT_LOG_BYTES = 256 * 1024;
 
 /** Open a store. @throws {EngineError} like `openJournal`, and also `corrupt` if parts of the store are missing */

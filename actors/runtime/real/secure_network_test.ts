@@ -162,7 +162,7 @@ Deno.test("TLS: after a change of the secret, nodes that know only the old secre
   await assertRejects(() => listener.accept(), NetworkError);
 });
 
-Deno.test("TLS: while the secret is changed, users can log in with the old or the new certificate authority", async () => {
+Deno.test("TLS: a node with an old and a new cluster secret serves users who trust the certificate authority of either one", async () => {
   const both = await knowing(OURS, NEXT);
   const ann = { name: "ann", password: "secret" };
   both.logIn = ({ name, password }) => name + password === "annsecret" ? ann : null;
