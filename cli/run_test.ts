@@ -401,6 +401,20 @@ Deno.test("server: without configuration it starts a single node, and a signal s
   }
 });
 
+Deno.test("server: if a signal ends a start that has founded a cluster, it still warns", async () => {
+  for (const hasFounded of [false, true]) {
+    const nodes: Record<string, "runs"> = {};
+    const world = new World({ environment: machine(nodes) });
+    world.startNode = () => {
+      if (hasFounded) nodes[3001] = "runs";
+      world.signal();
+      return new Promise(() => {});
+    };
+    assertEquals(await run(["server"], world), 0);
+    assertEquals(world.stderr.includes("founds a new cluster"), hasFounded);
+  }
+});
+
 Deno.test("server: if the root supervisor gives up, it prints the reason and exits with 1", async () => {
   const world = new World({ environment: machine({ 3001: "stopped" }) });
   const ended = run(["server"], world);

@@ -46,18 +46,21 @@ export const server = command({
     const others = otherAuthorities(terminal.variables());
     if (others !== null && hasSecret) say(others);
     const founds = config.seeds.length === 0 && await isNew(config, context);
+    // A start that is cut short may have founded the cluster already. Warn then, because the next start finds data.
+    const warnIfFounded = async () => {
+      if (founds && !await isNew(config, context)) say(FOUNDS);
+    };
 
     const input = flags["stop-with-input"] === true ? [terminal.readInput()] : [];
     const stopped = Promise.race([signalled, ...input]).then(() => {});
     const started = context.startNode({ ...nodeOptions(config), ...keys }).catch(async (error) => {
-      // The failed start may have created the data directory. Then no later start prints the warning, so print it now.
-      if (founds && !await isNew(config, context)) say(FOUNDS);
+      await warnIfFounded();
       const { asRefusal } = await import("../../actors/node/offline/directory.ts");
       throw new CommandError(asRefusal(settings.dataDirectory(config), error));
     });
     const node = await Promise.race([started, signalled]);
     // A stop signal arrived during startup. Exit at once; this is safe, because the next start runs crash recovery.
-    if (!node) return;
+    if (!node) return await warnIfFounded();
     if (founds) say(FOUNDS);
     terminal.out(`denamo: serving on ${formatAddress(node.endpoint)}\n`);
     const unfollow = followKeys(node, keys, readKeys, (await context.environment()).log);
