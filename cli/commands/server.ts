@@ -46,7 +46,7 @@ export const server = command({
     const others = otherAuthorities(terminal.variables());
     if (others !== null && hasSecret) say(others);
     const founds = config.seeds.length === 0 && await isNew(config, context);
-    // A start that is cut short may have founded the cluster already. Warn then, because the next start finds data.
+    // An unfinished start may have created the data directory. Then no later start prints the warning, so print it now.
     const warnIfFounded = async () => {
       if (founds && !await isNew(config, context)) say(FOUNDS);
     };
