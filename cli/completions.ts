@@ -72,7 +72,8 @@ function isFree({ values }: Argument): boolean {
   return values === "text";
 }
 
-function quoted(text: string): string {
+/** Quote a text, so that a POSIX shell reads it as one word. */
+export function quoted(text: string): string {
   return `'${text.replaceAll("'", `'\\''`)}'`;
 }
 

@@ -1,4 +1,4 @@
-import type { Context } from "./command.ts";
+import { type Context, reasonOf } from "./command.ts";
 import type { Paint } from "./paint.ts";
 
 /** The permissions that denamo needs from Deno. Only the commands `cluster` and `demo` need `run`, to start nodes. */
@@ -27,8 +27,10 @@ export class LocalNode {
   readonly address: string;
   /** Resolves to the exit code when the process has ended. */
   readonly ended: Promise<number>;
+  isRunning = true;
+  /** The last message of `denamo server` that is not a log line. If the node has failed, it says why. */
+  lastMessage = "see its log above";
   readonly #process: Deno.ChildProcess;
-  #running = true;
   #isServing = false;
 
   /** Start the process. Call {@link LocalNode.ready} to wait until the node serves requests. */
@@ -51,10 +53,13 @@ export class LocalNode {
         this.#isServing ||= line.startsWith("denamo: serving on ");
         options.onLine(line);
       }),
-      eachLine(this.#process.stderr, options.onLine),
+      eachLine(this.#process.stderr, (line) => {
+        this.lastMessage = /^denamo server: (.*)/.exec(line)?.[1] ?? this.lastMessage;
+        options.onLine(line);
+      }),
     ]);
     this.ended = this.#process.status.then(async ({ code }) => {
-      this.#running = false;
+      this.isRunning = false;
       await output;
       await this.#process.stdin.close().catch(() => {}); // the pipe may be broken already
       return code;
@@ -65,7 +70,7 @@ export class LocalNode {
   async ready(): Promise<void> {
     const deadline = performance.now() + PATIENCE_MS;
     while (!this.#isServing) {
-      if (!this.#running) {
+      if (!this.isRunning) {
         throw new Error(`${this.name} ended with code ${await this.ended}; see its log above`);
       }
       if (performance.now() > deadline) throw new Error(`${this.name} does not answer at ${this.address}`);
@@ -74,14 +79,14 @@ export class LocalNode {
   }
 
   async kill(): Promise<void> {
-    if (this.#running) this.#process.kill("SIGKILL");
+    if (this.isRunning) this.#process.kill("SIGKILL");
     await this.ended;
   }
 
   /** Stop the process with SIGTERM. If it still runs after ten seconds, end it with SIGKILL. */
   async stop(): Promise<void> {
-    if (this.#running) this.#process.kill("SIGTERM");
-    const timer = setTimeout(() => this.#running && this.#process.kill("SIGKILL"), 10_000);
+    if (this.isRunning) this.#process.kill("SIGTERM");
+    const timer = setTimeout(() => this.isRunning && this.#process.kill("SIGKILL"), 10_000);
     await this.ended;
     clearTimeout(timer);
   }
@@ -157,21 +162,25 @@ export async function eachLine(stream: ReadableStream<Uint8Array>, onLine: (line
   if (rest !== "") onLine(rest);
 }
 
-/** Resolves when all nodes are members of one cluster and connected to each other. Until then some requests fail. */
+/** Resolves when all running nodes are members of one cluster and connected. Until then some requests fail. */
 export async function settled(
-  nodes: readonly Pick<LocalNode, "name" | "address">[],
+  nodes: readonly Pick<LocalNode, "name" | "address" | "isRunning">[],
   context: Pick<Context, "connect">,
 ): Promise<void> {
   const deadline = performance.now() + PATIENCE_MS;
+  const problemAt = async (address: string) => {
+    await using client = await context.connect(address);
+    const { alive, connections: { peers } } = await client.admin("status", {});
+    const count = nodes.filter((node) => node.isRunning).length;
+    if (alive >= count && peers >= count - 1) return null;
+    return `it sees ${alive} of ${count} nodes alive, and is connected to ${peers}`;
+  };
   for (const node of nodes) {
-    await using client = await context.connect(node.address);
-    while (true) {
-      const { alive, connections: { peers } } = await client.admin("status", {});
-      if (alive >= nodes.length && peers >= nodes.length - 1) break;
-      if (performance.now() > deadline) {
-        const seen = `${alive} of ${nodes.length} nodes alive, and is connected to ${peers}`;
-        throw new Error(`the cluster is not ready: ${node.name} sees ${seen}`);
-      }
+    while (node.isRunning) {
+      // A failed request is tried again, because a node that stops closes its port before its process ends.
+      const problem = await problemAt(node.address).catch(reasonOf);
+      if (problem === null) break;
+      if (performance.now() > deadline) throw new Error(`${node.name} is not ready: ${problem}`);
       await sleep(50);
     }
   }

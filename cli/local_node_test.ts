@@ -8,7 +8,11 @@ Deno.test("settled() waits until every node is a member and is connected to the 
     { ...STATUS, alive, connections: { clients: 1, peers } }
   ));
   const client = { admin: () => Promise.resolve(answers.shift()!), [Symbol.asyncDispose]: async () => {} };
-  const nodes = [1, 2, 3].map((index) => ({ name: `n${index}`, address: `127.0.0.1:300${index}` }));
+  const nodes = [1, 2, 3].map((index) => ({
+    name: `n${index}`,
+    address: `127.0.0.1:300${index}`,
+    isRunning: true,
+  }));
   await settled(nodes, { connect: () => Promise.resolve(client as unknown as NodeClient) });
   assertEquals(answers.length, 0);
 });

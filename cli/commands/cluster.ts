@@ -1,4 +1,5 @@
 import { command, CommandError, type Context, EXIT } from "../command.ts";
+import { quoted } from "../completions.ts";
 import { FIELDS } from "../config.ts";
 import { defaulted, optional } from "../flags.ts";
 import * as kind from "../kinds.ts";
@@ -11,6 +12,8 @@ const REDIS_PORT = 6380;
 const HTTP_PORT = 8080;
 /** The highest value of `--port`. It leaves room for the Redis and HTTP ports, which move with it. */
 const HIGHEST_PORT = 60_000;
+/** The system uses the ports from this number on for outgoing connections. */
+const FIRST_OUTGOING_PORT = 32768;
 
 export const cluster = command({
   name: "cluster",
@@ -50,8 +53,12 @@ export const cluster = command({
       return startNumbered(index, ports, directory, colours, print, [...others, ...level]);
     });
     const bringUp = async () => {
-      await Promise.all(nodes.map((node) => node.ready()));
+      // Go on without a node that ends during its start. For example, it may have been removed from the cluster.
+      await Promise.all(
+        nodes.map((node) => node.ready().catch((error) => node.isRunning && Promise.reject(error))),
+      );
       await settled(nodes, context);
+      if (!nodes.some((node) => node.isRunning)) throw new Error("no node has started; see the log above");
     };
     try {
       if (await Promise.race([stopped, bringUp()]) === "stopped") return EXIT.done;
@@ -60,17 +67,23 @@ export const cluster = command({
         const others = `Others are in use, perhaps by another cluster: ${inUse.join(", ")}`;
         terminal.out(colours.yellow(`Use the ports above. ${others}`) + "\n\n");
       }
+      if (Math.max(...httpPorts) >= FIRST_OUTGOING_PORT) {
+        const risk =
+          `The system also uses ports from ${FIRST_OUTGOING_PORT} on, so a restarted node may find them taken.`;
+        terminal.out(colours.yellow(`${risk} A lower --port avoids this.`) + "\n\n");
+      }
       // If a node ends, keep the other nodes running: the user may want to see how they react.
       let exitCode: number = EXIT.done;
       await Promise.all(nodes.map(async (node) => {
         const code = await Promise.race([stopped, node.ended]);
         if (code === "stopped") return;
         if (code !== EXIT.done) exitCode = EXIT.failed;
-        terminal.err(`denamo cluster: ${node.name} ended with code ${code}\n`);
+        const why = code === EXIT.failed ? `: ${node.lastMessage}` : "";
+        terminal.err(`denamo cluster: ${node.name} ended with code ${code}${why}\n`);
       }));
       if (await Promise.race([stopped, "ended"]) === "stopped") return exitCode;
       isTemporary = false; // the user may have killed all nodes to see that their data survives
-      const again = `${invocation()} cluster -n ${flags.nodes} -p ${ports[0]} --data ${directory}`;
+      const again = `${invocation()} cluster -n ${flags.nodes} -p ${ports[0]} --data ${shellWord(directory)}`;
       terminal.err(
         `denamo cluster: all its nodes have ended; their data is kept. To start them again: ${again}\n`,
       );
@@ -93,15 +106,22 @@ async function remove(directory: string, { environment, terminal }: Context): Pr
   } else Deno.removeSync(directory, { recursive: true });
 }
 
+function shellWord(path: string): string {
+  return /^[\w./-]+$/.test(path) ? path : quoted(path);
+}
+
 function welcome(
-  nodes: readonly LocalNode[],
-  redisPorts: readonly number[],
-  httpPorts: readonly number[],
+  all: readonly LocalNode[],
+  allRedisPorts: readonly number[],
+  allHttpPorts: readonly number[],
   directory: string,
   temporary: boolean,
   paint: Paint,
 ): string {
   const denamo = invocation();
+  const running = <T>(list: readonly T[]) => list.filter((_, index) => all[index]!.isRunning);
+  const [nodes, redisPorts, httpPorts] = [running(all), running(allRedisPorts), running(allHttpPorts)];
+  const { name } = nodes.at(-1)!;
   const [port, last] = [nodes[0]!, nodes.at(-1)!].map(({ address }) => address.split(":").at(-1)!);
   // The output shows a command to restart the last node. That command needs these seed addresses: without seeds, a node
   // that has no data would start a new cluster.
@@ -109,10 +129,10 @@ function welcome(
   const lines = [
     "",
     paint.green(`${nodes.length} ${nodes.length === 1 ? "node is" : "nodes are"} ready`),
-    ...nodes.map((node, index) => `  ${paint.nth(index, node.name)}  ${node.address}`),
+    ...nodes.map((node) => `  ${paint.nth(all.indexOf(node), node.name)}  ${node.address}`),
     `  dashboard at http://127.0.0.1:${httpPorts[0]}`,
     `  ports for Redis clients: ${redisPorts.join(", ")}`,
-    `  data in ${directory}${temporary ? ", removed when they stop" : ""}`,
+    `  data in ${directory}${temporary ? ", removed by Ctrl-C" : ""}`,
     "",
     "Try in another terminal:",
     `  ${denamo} put -p ${port} -k foo -v bar`,
@@ -122,9 +142,9 @@ function welcome(
     `  ${denamo} ring -p ${port}`,
     `  ${denamo} watch -p ${port}`,
     "",
-    `If you kill n${nodes.length}, start it again with:`,
+    `If you kill ${name}, start it again with:`,
     `  ${denamo} server -p ${last} ${seeds && `--seeds ${seeds} `}` +
-    `--storage-path ${directory}/n${nodes.length} ` +
+    `--storage-path ${shellWord(directory)}/${name} ` +
     `--resp-port ${redisPorts.at(-1)} --http-port ${httpPorts.at(-1)}`,
     "",
     "Ctrl-C stops them all.",

@@ -25,8 +25,8 @@ async function denoDir(): Promise<string> {
   return (JSON.parse(new TextDecoder().decode(info.stdout)) as { denoDir: string }).denoDir;
 }
 
-/** The ids of the processes whose command line contains the directory. */
-async function processesOf(directory: string): Promise<number[]> {
+/** The ids of the processes whose command line contains the directory, or the directory of one node in it. */
+async function processesOf(directory: string, node = ""): Promise<number[]> {
   // Deno reads /proc only if it has all permissions, so a shell does it. The directory is passed as input. As an
   // argument it would be in the command line of the search, which would then find itself.
   const search = new Deno.Command("sh", {
@@ -35,7 +35,7 @@ async function processesOf(directory: string): Promise<number[]> {
     stdout: "piped",
   }).spawn();
   const input = search.stdin.getWriter();
-  await input.write(new TextEncoder().encode(`${directory}/\n`));
+  await input.write(new TextEncoder().encode(`${directory}/${node}\n`));
   await input.close();
   const { stdout } = await search.output();
   return new TextDecoder().decode(stdout).match(/\d+/g)?.map(Number) ?? [];
@@ -62,7 +62,7 @@ Deno.test("deno task cluster: it starts three nodes that serve; Ctrl-C ends them
     const known = found.filter((port) => port !== undefined);
     return known.length === 3 ? known : null;
   });
-  const [, directory] = await cluster.said(/data in (\S+), removed when they stop/);
+  const [, directory] = await cluster.said(/data in (\S+), removed by Ctrl-C/);
   assertEquals((await denamo(["put", "-p", ports[0]!, "-k", "foo", "-v", "bar"])).code, 0);
   assertEquals((await denamo(["get", "-p", ports[2]!, "-k", "foo", "--raw"])).out, "bar");
   await cluster.said(
@@ -89,7 +89,7 @@ Deno.test("deno task cluster: its temporary directory is not deleted while anoth
   using _taken = Deno.listen({ hostname: "127.0.0.1", port });
   const args = ["task", "cluster", "--nodes", "1", "--port", String(port)];
   await using cluster = new Running({ args, cwd: ROOT });
-  const [, directory] = await cluster.said(/data in (\S+), removed when they stop/);
+  const [, directory] = await cluster.said(/data in (\S+), removed by Ctrl-C/);
   await using own = new Server(["--port", "0", "--storage-path", `${directory}/own`]);
   await own.serving();
   cluster.signal("SIGINT");
@@ -138,6 +138,40 @@ Deno.test("deno task cluster: it ends with its last node, and prints a command t
   assertEquals(await again.ended, 0);
   assert(!again.err.join().includes("have ended"));
   Deno.removeSync(directory!, { recursive: true });
+});
+
+Deno.test("deno task cluster: if one node was removed from the cluster, the others keep running", async () => {
+  using scratch = new Scratch();
+  const args = ["task", "cluster", "-p", "23201", "--data", scratch.path];
+  await using first = new Running({ args, cwd: ROOT });
+  const [, port] = await first.said(/ put -p (\d+)/);
+  const [, removed] = await first.said(/^ {2}n3 {2}(\S+)$/);
+  Deno.kill((await processesOf(scratch.path, "n3"))[0]!, "SIGKILL");
+  const removal = ["force-remove", removed!, "--alive", "--wait", "-p", port!];
+  await until("the removal", async () => (await denamo(removal)).code === 0);
+  first.signal("SIGINT");
+  await first.ended;
+
+  await using again = new Running({ args, cwd: ROOT });
+  await again.said(/2 nodes are ready/);
+  await again.said(/If you kill n2,/);
+  await until("the reason", () => /n3 ended with code 1: this node was removed/.test(again.err.join()));
+  const [, newPort] = await again.said(/ put -p (\d+)/);
+  assertEquals((await denamo(["put", "-p", newPort!, "-k", "foo", "-v", "bar"])).code, 0);
+  again.signal("SIGINT");
+  await again.ended;
+});
+
+Deno.test("deno task cluster: it warns of ports from 32768 on, and quotes its directory in commands", async () => {
+  using scratch = new Scratch();
+  const directory = `${scratch.path}/my data`;
+  const args = ["task", "cluster", "-n", "1", "-p", "29500", "--data", directory];
+  await using cluster = new Running({ args, cwd: ROOT });
+  await cluster.said(/ports from 32768 on/);
+  await cluster.said(/--storage-path '\S+my data'\/n1 /);
+  Deno.kill((await processesOf(directory))[0]!, "SIGKILL");
+  await cluster.ended;
+  assertMatch(cluster.err.join("\n"), /To start them again: .* --data '\S+my data'$/m);
 });
 
 Deno.test("deno task demo: it runs to its end, finds no missing writes, and exits with 0", async () => {
