@@ -3,13 +3,17 @@ import type { Span } from "../actors/runtime/tracing.ts";
 import { type Context, reasonOf } from "./command.ts";
 import { toggled } from "./flags.ts";
 import { isRequestFailure, type NodeClient } from "./node_client.ts";
-import { bar, type Paint, paint, table } from "./paint.ts";
+import { bar, type Paint, paint, table, wrap } from "./paint.ts";
 
 export const TRACE = { trace: toggled("Show on standard error what each node did, and how long it took") };
 
 /** How long to wait for the spans of replicas that answer after the request is finished, in milliseconds. */
 const LATE_MS = 100;
-const BAR_COLUMNS = 30;
+/** How long to wait for the members to send their spans, so that a member that hangs delays the command little. */
+const COLLECT_MS = 1_000;
+const BAR_COLUMNS = 20;
+/** The width at which the attributes and the error of a span are wrapped. */
+const FACT_COLUMNS = 80;
 
 /** Send a request. With the flag `--trace`, also show the trace of the request, even if the request fails. */
 export async function traced<T>(
@@ -42,19 +46,23 @@ export async function traced<T>(
 
 /** Collect the spans of a trace from all members. Also returns the addresses of members that do not answer. */
 async function spansFrom(context: Context, client: NodeClient, id: string) {
-  const { members } = await client.admin("ring", {}).catch(() => ({ members: [] }));
-  const silent: string[] = [];
-  const spans = await Promise.all(members.map(async ({ address }) => {
+  const { clock } = await context.environment();
+  const { members } = await client.admin("ring", {}, { timeoutMs: COLLECT_MS }).catch(() => ({
+    members: [],
+  }));
+  const late = sleep(clock, COLLECT_MS).then(() => null);
+  const ask = async (address: string) => {
     try {
       await using member = await context.connect(address);
       return await member.admin("trace", { id });
     } catch (error) {
       if (!isRequestFailure(error)) throw error;
-      silent.push(address);
-      return [];
+      return null;
     }
-  }));
-  return { spans: spans.flat(), silent };
+  };
+  const answers = await Promise.all(members.map(({ address }) => Promise.race([ask(address), late])));
+  const silent = members.filter((_, at) => answers[at] === null).map(({ address }) => address);
+  return { spans: answers.flatMap((spans) => spans ?? []), silent };
 }
 
 /** The spans as a table. Each span is below its parent, and a bar shows when it ran. */
@@ -65,6 +73,8 @@ export function waterfall(paint: Paint, spans: readonly Span[]): string {
   const wholeMs = Math.max(...roots.map(({ startMs, durationMs }) => startMs + durationMs)) - first;
   const scale = BAR_COLUMNS / Math.max(wholeMs, 0.001);
   const rows: string[][] = [];
+  /** The lines below each row. They are not cells of the table, because they would widen its first column. */
+  const below: string[][] = [];
   /** Add table rows for a span and its children. `clockMs` shifts the span's start to correct for clock skew. */
   const add = (span: Span, depth: number, parent: Span | null, clockMs: number) => {
     const { id, name, node, durationMs, attributes, error } = span;
@@ -74,21 +84,27 @@ export function waterfall(paint: Paint, spans: readonly Span[]): string {
     const indent = "  ".repeat(depth);
     const colour = error === null ? paint.green : paint.red;
     const gap = " ".repeat(Math.min(BAR_COLUMNS - 1, Math.floor(at * scale)));
-    const drawn = gap + colour(bar(length * scale / BAR_COLUMNS, BAR_COLUMNS));
+    const room = BAR_COLUMNS - gap.length;
+    const drawn = gap + colour(bar(length * scale / room, room));
     rows.push([`${indent}${name}`, node, at.toFixed(2), durationMs.toFixed(2), drawn]);
     const facts = Object.entries(attributes).map(([fact, value]) =>
       `${fact.replace("_", " ")}: ${Array.isArray(value) ? value.join(", ") : value}`
     );
-    for (const fact of [...facts, ...error === null ? [] : [paint.red(error)]]) {
-      rows.push([paint.dim(`${indent}  ${fact}`), "", "", "", ""]);
-    }
+    const lines = (text: string, style: Paint["dim"]) =>
+      wrap(text, FACT_COLUMNS - indent.length - 4).map((line, at) =>
+        `${indent}${at ? "    " : "  "}${style(line)}\n`
+      );
+    below.push([...facts.flatMap((fact) => lines(fact, paint.dim)), ...error ? lines(error, paint.red) : []]);
     const parts = spans.filter(({ parentId }) => parentId === id).sort((a, b) => a.startMs - b.startMs);
     for (const part of parts) {
       add(part, depth + 1, { ...span, startMs }, part.node === node ? startMs - span.startMs : 0);
     }
   };
   for (const root of roots) add(root, 0, null, 0);
-  return table(paint, ["step", "node", ">start ms", ">took ms", ""], rows);
+  const [heading, ...steps] = table(paint, ["step", "node", ">start ms", ">took ms", ""], rows).split(
+    /(?<=\n)/,
+  );
+  return heading + steps.map((step, at) => step + below[at]!.join("")).join("");
 }
 
 /** The start time at which to draw a span. If clock skew puts it outside its parent span, it is moved inside. */

@@ -32,7 +32,7 @@ type RequestFlags = Values<typeof REQUEST> & {
   readonly context?: Uint8Array | undefined;
 };
 
-/** Send a request with the options from the flags, and show its trace if the user wants that. */
+/** Send a request with the options from the flags. If the user wants its trace, show it after `send` has ended. */
 async function request<T>(
   name: string,
   flags: RequestFlags,
@@ -75,8 +75,9 @@ export const put = command({
   async run(flags, context) {
     const value = flags.value === "-" ? await context.terminal.readInput() : flags.value;
     const verb = flags.replace ? "set" : "put";
-    const written = await request("put", flags, context, (node, how) => node[verb](flags.key, value, how));
-    answer(context, shownWritten(flags, written));
+    await request("put", flags, context, async (client, how) => {
+      answer(context, shownWritten(flags, await client[verb](flags.key, value, how)));
+    });
   },
 });
 
@@ -99,11 +100,14 @@ export const get = command({
   },
   rivals: [["strict", "sloppy"]],
   async run(flags, context) {
-    const found = await request("get", flags, context, (client, how) => client.get(flags.key, how));
-    const { values } = found;
-    if (!flags.raw) answer(context, shownFound(found));
-    else if (values.length === 1) context.terminal.outBytes(values[0]!);
-    else if (values.length > 1) {
+    const values = await request("get", flags, context, async (client, how) => {
+      const found = await client.get(flags.key, how);
+      if (!flags.raw) answer(context, shownFound(found));
+      return found.values;
+    });
+    // A raw value follows the trace, because it may not end with a line break.
+    if (flags.raw && values.length === 1) context.terminal.outBytes(values[0]!);
+    else if (flags.raw && values.length > 1) {
       const advice = "read them without --raw, then put one value with the context";
       throw new CommandError(`the key has ${values.length} siblings: ${advice}`, EXIT.siblings);
     }
@@ -124,8 +128,9 @@ export const del = command({
   flags: { ...REQUEST, ...WRITE },
   rivals: [["strict", "sloppy"]],
   async run(flags, context) {
-    const written = await request("del", flags, context, (client, how) => client.delete(flags.key, how));
-    answer(context, shownWritten(flags, written));
+    await request("del", flags, context, async (client, how) => {
+      answer(context, shownWritten(flags, await client.delete(flags.key, how)));
+    });
   },
 });
 
