@@ -33,6 +33,7 @@ import { narrowed, readable } from "../actors/listing/rights.ts";
 import { clientKeyOf, storedKeyOf } from "../actors/objects/stored_key.ts";
 import { LIMITS } from "../actors/runtime/limits.ts";
 import { AskError, type AskKind, type Body, type Ref } from "../actors/runtime/messages.ts";
+import type { OpenSpan, Traced } from "../actors/runtime/tracing.ts";
 import { definitely } from "./client/errors.ts";
 import type { RequestFigures } from "./request_figures.ts";
 import { validateKey, validateValue } from "./client/validate.ts";
@@ -55,10 +56,13 @@ export function sealedItems(listed: ListedItems | Failure, seal: ContextSeal): L
 export async function askLead(
   lead: Ref<LeadProtocol>,
   change: LeadProtocol["change"][0],
+  span: OpenSpan | undefined,
 ): Promise<ChangeOutcome> {
   try {
     // Wait longer than the change's own timeout, because the reply may arrive a little after that timeout.
-    return await lead.ask("change", change, { timeoutMs: 2 * change.timeoutMs });
+    return await lead.ask("change", span ? { ...change, trace: span.trace } : change, {
+      timeoutMs: 2 * change.timeoutMs,
+    });
   } catch (error) {
     if (!(error instanceof AskError)) throw error;
     const { definite } = error;
@@ -173,9 +177,13 @@ export class Requests {
   /** Run a read-modify-write on a key, such as an increment or a conditional write; see `actors/lead/lead.ts`. */
   async change(user: User | null, key: Uint8Array, change: Change): Promise<ChangeOutcome> {
     const timeoutMs = LIMITS.defaultDeadlineMs;
+    const { tracer, self } = this.context;
+    const { span } = tracer.follow<Traced>(change.kind, { trace: tracer.begin() });
+    span?.set({ origin: self.address.actor });
     const outcome = this.#refusalOf(user, "write", key) ??
       ("value" in change ? validateValue(change.value) : null) ??
-      await askLead(this.#lead, { key, change, patient: this.isPatient, timeoutMs });
+      await askLead(this.#lead, { key, change, patient: this.isPatient, timeoutMs }, span);
+    span?.end(outcome.ok ? null : `${outcome.code}: ${outcome.message}`);
     this.figures.count(true, outcome);
     return outcome;
   }

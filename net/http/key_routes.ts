@@ -6,6 +6,7 @@ import { isContentType, type SiblingValue } from "../../actors/objects/object.ts
 import { concatBytes, encodeUtf8, fromHex, toHex } from "../../actors/runtime/bytes.ts";
 import type { Random } from "../../actors/runtime/environment.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
+import { parseTraceparent } from "../../actors/runtime/tracing.ts";
 import { type PutTerms, refusalOf, type Requests } from "../port_requests.ts";
 import { shownBytes } from "../shown_bytes.ts";
 import type { HttpAnswer, HttpRequest } from "./http_message.ts";
@@ -52,7 +53,12 @@ const BYTES = { type: "string", format: "binary" };
 /** The latest time that a JavaScript `Date` can have. */
 const LATEST_MS = 8.64e15;
 
+const TRACE_HEADER = {
+  traceparent: "W3C Trace Context. If it is sampled, the request becomes part of this trace.",
+};
+
 const WRITE_HEADERS = {
+  ...TRACE_HEADER,
   [CONTEXT]:
     "The context from an earlier answer. The write then replaces exactly the versions that this answer " +
     "contained. Without a context, it replaces every write that was acknowledged before.",
@@ -84,6 +90,12 @@ export function termsOf({ timeout, strict, ...more }: ValuesOf<typeof READ_TERMS
   };
 }
 
+/** The caller's trace context. A header that is invalid or not sampled (the last bit) is ignored. */
+function traceOf({ traceparent }: HttpRequest["headers"]): Pick<PutTerms, "trace"> | undefined {
+  const trace = traceparent && parseTraceparent(traceparent);
+  return trace && trace.at(-1)! & 1 ? { trace } : undefined;
+}
+
 /** The routes that read, write and delete a key. `random` generates the separators in `multipart` answers. */
 export function keyRoutes(
   requests: Pick<Requests, "get" | "put">,
@@ -100,6 +112,7 @@ export function keyRoutes(
       item: ITEM,
       query: READ_TERMS,
       headers: {
+        ...TRACE_HEADER,
         "if-none-match": "An entity tag from an earlier answer. If it is still right, the status is 304.",
       },
       answers: {
@@ -126,7 +139,8 @@ export function keyRoutes(
       },
       async answer({ request, user, item, query }) {
         // Pass no `terms` if the query is empty. Simultaneous reads of the key then share one result, to save memory.
-        const terms = Object.keys(query).length === 0 ? undefined : termsOf(query);
+        const trace = traceOf(request.headers);
+        const terms = Object.keys(query).length === 0 ? trace : { ...termsOf(query), ...trace };
         const found = await requests.get(user, storedKeyOf(keyOf(item)), terms);
         return found.ok ? shown(found, request.headers, () => toHex(random.bytes(12))) : failed(found);
       },
@@ -177,6 +191,7 @@ async function write(
     const found = await requests.get(user, key, {
       ...(timeoutMs !== undefined && { timeoutMs }),
       ...(sloppy !== undefined && { sloppy }),
+      ...traceOf(headers),
     });
     if (!found.ok) return failed(found);
     const tag = found.values.length === 0 ? null : tagOf(found.context);
@@ -192,7 +207,7 @@ async function write(
     context ??= found.context;
   }
   const replaced = context === null ? { replace: true } : { context };
-  const outcome = await requests.put(user, key, value, { ...terms, ...replaced });
+  const outcome = await requests.put(user, key, value, { ...terms, ...replaced, ...traceOf(headers) });
   if (!outcome.ok) return failed(outcome);
   const tag = value === null ? {} : { etag: tagOf(outcome.context) };
   return { status: 204, headers: { ...versionHeaders(outcome.context), ...tag } };

@@ -128,14 +128,8 @@ async function readLine(connection: Connection): Promise<string> {
 
 /** Kinds of spans in OTLP: a step within a process, and the handling of a request from outside. */
 const INTERNAL = 1, SERVER = 2;
-/** The names of the spans that measure how a request from a client or from another node is handled. */
-const REQUESTS: ReadonlySet<string> = new Set([
-  "read",
-  "write",
-  "increment",
-  "read the replica",
-  "write the replica",
-]);
+/** The spans that handle a request from another node. A span that handles a client's request has an `origin`. */
+const REQUESTS: ReadonlySet<string> = new Set(["read the replica", "write the replica"]);
 /** The OTLP status code of a span whose step failed. */
 const ERROR = 2;
 
@@ -152,7 +146,7 @@ function otlp(spans: readonly Span[]): unknown {
           spanId: id,
           ...(parentId !== null && { parentSpanId: parentId }),
           name,
-          kind: REQUESTS.has(name) ? SERVER : INTERNAL,
+          kind: "origin" in attributes || REQUESTS.has(name) ? SERVER : INTERNAL,
           startTimeUnixNano: nanoseconds(startMs),
           endTimeUnixNano: nanoseconds(startMs + durationMs),
           attributes: attributesOf(attributes, "denamo."),

@@ -165,8 +165,7 @@ export class ClientSession {
     const lead = this.context.ref<LeadProtocol>("lead");
     const { span } = this.context.tracer.follow<Traced>("increment", { trace });
     span?.set({ origin: this.owner.address.actor, client: this.channel.remote });
-    const request = { key, change, timeoutMs };
-    void askLead(lead, span ? { ...request, trace: span.trace } : request).then((outcome) => {
+    void askLead(lead, { key, change, timeoutMs }, span).then((outcome) => {
       span?.end(outcome.ok ? null : `${outcome.code}: ${outcome.message}`);
       this.#inFlight.end(0);
       if (!outcome.ok) this.#reply(number, true, outcome);

@@ -21,7 +21,11 @@ interface Exported {
 /** Run `task` with a cluster that exports its traces to a simulated collector, which adds them to `spans`. */
 async function withTraces(nodes: number, task: (cluster: Cluster, spans: Exported[]) => Promise<void>) {
   const endpoint = "http://jaeger.invalid:4318/v1/traces";
-  const cluster = await Cluster.inProcess({ nodes, seed: 1, node: { partitions: 4, tracing: { endpoint } } });
+  const cluster = await Cluster.inProcess({
+    nodes,
+    seed: 1,
+    node: { partitions: 4, tracing: { endpoint }, resp: { port: 6379 } },
+  });
   const spans: Exported[] = [];
   const { network } = cluster.simulation!.environment("jaeger");
   await cluster.run(async () => {
@@ -117,6 +121,30 @@ Deno.test("traces: an increment's trace shows the read and the write, also if an
       leads.add(lead);
     }
     assertEquals(leads.size, 1);
+  }));
+
+Deno.test("traces: a Redis INCR is one trace with its read and its write", () =>
+  withTraces(1, async (cluster, spans) => {
+    const [address] = cluster.addresses as [string];
+    const { network } = cluster.simulation!.environment("redis-cli");
+    const redis = await network.connect({ host: address.split(":")[0]!, port: 6379 }, 1_000);
+    await redis.write(encodeUtf8("INCR k\r\n"));
+    await cluster.sleep(3_000);
+    redis.close();
+    const steps = treeOf(spans, "increment").filter((line) => !line.startsWith("    "));
+    assertEquals(steps, [`increment ${address}`, `  read ${address}`, `  write ${address}`]);
+    assertEquals(attributeOf(spans, "increment", "denamo.origin"), ["redis_port"]);
+  }));
+
+Deno.test("traces: if a write reads first, the answers to the read and to the write are listed apart", () =>
+  withTraces(3, async (cluster, spans) => {
+    await using client = await cluster.connect({ to: [0] });
+    await client.set("k", "v");
+    await cluster.sleep(3_000);
+    for (const name of ["denamo.read_answers", "denamo.answers"]) {
+      const answers = attributeOf(spans, "write", name);
+      assert(answers.length >= 2 && new Set(answers).size === answers.length, `${name}: ${answers}`);
+    }
   }));
 
 Deno.test("traces: with one owner down, a write's trace shows the stand-in node, and a read's trace shows the nodes that answered", () =>
