@@ -126,8 +126,7 @@ export class Coordinator {
       get: (request) => this.#onGet(request),
       put: (request) => this.#onPut(request),
       replicaRead: ({ ticket, replica, answer }) => {
-        this.#traceAnswer(ticket, replica, answer, true);
-        const request = this.#requestOf(ticket, replica, answer);
+        const request = this.#requestOf(ticket, replica, answer, true);
         if (request === undefined || request instanceof DeliveryUnderWay) return;
         request.onReplicaRead(replica, this.#fresh(answer));
         this.#settle(request);
@@ -285,27 +284,27 @@ export class Coordinator {
   // --- answers of replicas ---------------------------------------------------------------------------------
 
   #onReplicaWrote(ticket: number, replica: NodeId, answer: WriteAnswer): void {
-    this.#traceAnswer(ticket, replica, answer, false);
     const request = this.#requestOf(ticket, replica, answer);
     if (request === undefined || request instanceof GetUnderWay) return;
     request.onReplicaWrote(replica, answer);
     this.#settle(request);
   }
 
-  /** Notes a replica's answer in the trace. If a write reads first, the answers to that read get their own list. */
-  #traceAnswer(ticket: number, replica: NodeId, answer: ReadAnswer | WriteAnswer, isRead: boolean): void {
-    const request = this.#underWay.get(ticket);
-    if (request instanceof DeliveryUnderWay || request?.request.span === undefined) return;
-    const name = isRead && request instanceof PutUnderWay ? "read_answers" : "answers";
-    request.request.span.note(name, `${this.nodes.nameOf(replica)} ${answer.ok ? "ok" : answer.code}`);
-  }
-
   /** Finds the request to which a replica's answer belongs; undefined if no request needs the answer. */
-  #requestOf(ticket: number, replica: NodeId, answer: ReadAnswer | WriteAnswer): UnderWay | undefined {
+  #requestOf(
+    ticket: number,
+    replica: NodeId,
+    answer: ReadAnswer | WriteAnswer,
+    isRead = false,
+  ): UnderWay | undefined {
     const request = this.#underWay.get(ticket);
     const isForClient = request !== undefined && !(request instanceof DeliveryUnderWay);
     this.nodes.onAnswer(replica, isForClient ? request.begunAt : null);
     if (!isForClient) return request;
+    request.request.span?.note(
+      isRead && request instanceof PutUnderWay ? "read_answers" : "answers",
+      `${this.nodes.nameOf(replica)} ${answer.ok ? "ok" : answer.code}`,
+    );
     if (answer.ok || answer.code !== "wrong-epoch") return request;
     const { epoch = request.place.epoch } = answer;
     if (epoch === request.place.epoch) return request;
