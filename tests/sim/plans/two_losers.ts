@@ -8,8 +8,11 @@ import type { Fault, FaultKind } from "../../../actors/simulated/faults.ts";
 import type { SimulatedRandom } from "../../../actors/simulated/random.ts";
 import type { Plan } from "./plan.ts";
 
-/** Nodes 0 and 1 lose their stores. Node 2 may leave, and nodes 3 and 4 join. */
-const LOSERS = 2, LEAVER = 2, MEMBERS = 3, NODES = 5;
+/**
+ * Nodes 0 and 1 lose their stores. Node 2 may leave, and nodes 4 and 5 join. Node 3 always stays: the leave may
+ * overtake both joins, and then only the losers would have copies (seed 9701253).
+ */
+const LOSERS = 2, LEAVER = 2, MEMBERS = 4, NODES = 6;
 /** The shortest and the longest time between two rounds of losses. A round may come with a membership change. */
 const ROUND_MS = [3_000, 8_000] as const;
 /** The losses of a round happen within this time. Refills and moves take about as long. */
