@@ -5,6 +5,7 @@ import { assert, assertEquals } from "../runtime/testing/assert.ts";
 import { counterOf } from "./version_vector.ts";
 import { decodeObject, encodeObject } from "./codec.ts";
 import { LONG } from "./history.ts";
+import { CLOCK_AT, CLOCK_ENTRY_BYTES, FLAGS_AT, SIBLING_BYTES } from "./layout.ts";
 import { merge } from "./merge.ts";
 import { createVersion, type StoredObject, verifyValues } from "./object.ts";
 import { counterIn, isSimple, replaces } from "./simple.ts";
@@ -95,23 +96,25 @@ Deno.test("simple objects: damaged bytes that cannot be decoded never count as a
   );
 });
 
+/** Overwrites `local` with a value of one byte. */
+function write(local: StoredObject | null, counter: number): StoredObject {
+  const requestId = `${counter}`.padStart(32, "0");
+  const value = Uint8Array.of(counter);
+  const dot = { actor: ACTORS[0]!, counter };
+  const context = local?.clock ?? [];
+  const outcome = createVersion(local, {
+    context,
+    value,
+    crc32c: crc32c(value),
+    requestId,
+    wallMs: counter,
+    dot,
+  });
+  assert(outcome.ok);
+  return outcome.object;
+}
+
 Deno.test("simple objects: replaces() is false if the older object lists an overwritten write that the newer object does not list", () => {
-  const write = (local: StoredObject | null, counter: number) => {
-    const requestId = `${counter}`.padStart(32, "0");
-    const value = Uint8Array.of(counter);
-    const dot = { actor: ACTORS[0]!, counter };
-    const context = local?.clock ?? [];
-    const outcome = createVersion(local, {
-      context,
-      value,
-      crc32c: crc32c(value),
-      requestId,
-      wallMs: counter,
-      dot,
-    });
-    assert(outcome.ok);
-    return outcome.object;
-  };
   const older = write(write(null, 1), 2);
   const newer = encodeObject(write(older, 3));
   const replaced = withWrites(NONE, [{ requestId: "ee".repeat(16), wallMs: 1 }]);
@@ -119,4 +122,21 @@ Deno.test("simple objects: replaces() is false if the older object lists an over
     true,
     false,
   ]);
+});
+
+Deno.test("simple objects: replaces() is false if the older object has a damaged version, count, flag or length", () => {
+  const stored = write(null, 1);
+  const [older, newer] = [encodeObject(stored), encodeObject(write(stored, 2))];
+  assert(replaces(newer, older));
+  const siblingAt = older.length - 1 - SIBLING_BYTES;
+  const fields = {
+    version: 0,
+    clockCount: 1,
+    replacedCount: CLOCK_AT + CLOCK_ENTRY_BYTES,
+    siblingCount: siblingAt - 1,
+    flags: siblingAt + FLAGS_AT,
+  };
+  for (const [field, at] of Object.entries(fields)) assert(!replaces(newer, older.with(at, 0x80)), field);
+  assert(!replaces(newer, older.subarray(0, -1)), "too short");
+  assert(!replaces(newer, Uint8Array.of(...older, 0)), "too long");
 });

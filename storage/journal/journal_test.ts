@@ -11,9 +11,9 @@ import {
 import { type Damage, EngineError, type SyncPolicy } from "../engine.ts";
 import { type Journal, openJournal } from "./journal.ts";
 import { BY_REFERENCE_BYTES } from "./batch.ts";
-import { END_RECORD, RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES } from "./format.ts";
+import { END_RECORD, newSegment, RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES } from "./format.ts";
 import { readSegment } from "./reader.ts";
-import { readHeader } from "./segments.ts";
+import { createSegment, readHeader } from "./segments.ts";
 import { formatExample } from "../testing/format_example.ts";
 import { withMethod } from "../testing/with_method.ts";
 import { type SimulatedWorld, simulatedWorld } from "../testing/worlds.ts";
@@ -832,4 +832,35 @@ Deno.test("journal: the removal of a segment is durable before the next one is r
   ]);
   assert(before > 4);
   assertEquals(changes, expected.flat());
+});
+
+Deno.test("journal: a new segment keeps no bytes of a temporary file that an earlier attempt left", async () => {
+  const world = await written(5);
+  replaceFile(world, `${FIRST}.tmp`, fileOf(world));
+  const segment = newSegment(1, new Uint8Array(8), null);
+  const { disk, directory } = world.place();
+  (await world.settle(createSegment(disk, directory, segment))).close();
+  assertEquals(fileOf(world), segment.header);
+});
+
+Deno.test("journal: if opening fails at its last step, no segment stays open", async () => {
+  const world = await written(5);
+  const { disk } = world.place();
+  const openFile = disk.open.bind(disk);
+  const unclosed = new Set<string>();
+  disk.open = (path, options) => {
+    const file = openFile(path, options);
+    if (path !== FIRST || !options?.write) return file;
+    unclosed.add(path);
+    disk.syncDirectory = (directory) => Promise.reject(new DiskError("io", directory, "planted"));
+    const close = file.close.bind(file);
+    file.close = () => {
+      unclosed.delete(path);
+      close();
+    };
+    return file;
+  };
+  const opening = openJournal({ ...world.place(), disk, sync: "always" }, () => true);
+  await assertRejects(() => world.settle(opening), Error, "planted");
+  assertEquals([...unclosed], []);
 });
