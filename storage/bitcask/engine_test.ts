@@ -6,7 +6,8 @@ import { EngineError } from "../engine.ts";
 import { openJournal } from "../journal/journal.ts";
 import { formatExample } from "../testing/format_example.ts";
 import { type SimulatedWorld, simulatedWorld, turnsWithReads } from "../testing/worlds.ts";
-import { CHANGE_HEADER_BYTES } from "./change_codec.ts";
+import { CHANGE_HEADER_BYTES, decodeRecord } from "./change_codec.ts";
+import { decodeHint, HintEncoder } from "./hint.ts";
 import {
   assertWhole,
   changesOf,
@@ -452,4 +453,60 @@ Deno.test("bitcask: compaction removes the hint files of the segments that it re
   );
   assertEquals(engine.stats().files, all.length - 1);
   await world.settle(engine.close());
+});
+
+Deno.test("bitcask: stats() no longer counts the removed hint file of a damaged segment", async () => {
+  const world = await smallStore();
+  const hit = await lastOf(world, 2);
+  const engine = await open(world);
+  const { files } = engine.stats();
+  world.disk.flipBit(path(hit.segment), hit.offset + CHANGE_HEADER_BYTES + 10);
+  assertEquals(await shown(engine, 2), "corrupt");
+  assertEquals(engine.stats().files, files - 1);
+  await world.settle(engine.close());
+});
+
+Deno.test("bitcask: the space of a dropped partition is freed without a further write", async () => {
+  const world = simulatedWorld(1);
+  const engine = await open(world, { deadBytes: 1024 });
+  for (let n = 0; n < 300; n += 3) await world.settle(put(engine, n, 1));
+  await world.runFor(1000);
+  const before = engine.stats().diskBytes;
+  await world.settle(engine.dropPartition(0));
+  await world.runFor(1000);
+  assert(engine.stats().diskBytes < before / 2);
+  await world.settle(engine.close());
+});
+
+Deno.test("bitcask: the hint file of another segment is ignored, even if its seed and its end match", async () => {
+  const world = await smallStore();
+  const { seed, end } = decodeHint(fileOf(world, path(2, ".hint")), "hint")!;
+  const empty = new HintEncoder(() => {});
+  empty.end = end;
+  replaceFiles(world, { [path(2, ".hint")]: empty.finish({ number: 3, seed }) });
+  const engine = await open(world);
+  await assertWhole(engine);
+  await world.settle(engine.close());
+});
+
+Deno.test("bitcask: cleaning copies large changes into separate journal records, so that damage loses few", async () => {
+  const world = simulatedWorld(1);
+  const engine = await open(world, { segmentBytes: 1 << 20 });
+  const changes = Array.from(
+    { length: 6 },
+    (_, n) => ({ partition: 0, key: key(n), record: new Uint8Array(5000) }),
+  );
+  await world.settle(engine.write(changes));
+  await world.settle(remove(engine, 0));
+  await world.settle(engine.compact());
+  await world.settle(engine.close());
+  const journal = await world.settle(openJournal({ ...world.place(), sync: "always" }, () => true));
+  const counts = [...journal.segments()].flatMap(({ number }) =>
+    Array.from(journal.read(number), (found) => {
+      assert(found.kind === "record");
+      return decodeRecord(found)!.changes.filter(({ key }) => key.length > 0).length;
+    })
+  );
+  assertEquals(counts.filter((count) => count > 0), [1, 1, 1, 1, 1]);
+  await world.settle(journal.close());
 });

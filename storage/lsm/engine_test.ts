@@ -11,10 +11,12 @@ import { EngineError } from "../engine.ts";
 import { segmentPath } from "../journal/segments.ts";
 import { scanAll } from "../testing/contract.ts";
 import { counted } from "../testing/counted.ts";
+import { withMethod } from "../testing/with_method.ts";
 import { type SimulatedWorld, simulatedWorld, turnsWithReads } from "../testing/worlds.ts";
 import { LsmEngine, openLsmEngine } from "./engine.ts";
 import { openTree } from "./open.ts";
 import type { LsmOptions } from "./options.ts";
+import { tablePath } from "./table.ts";
 import { TINY } from "./testing/tiny.ts";
 import { equalBytes } from "../../actors/runtime/bytes.ts";
 
@@ -1052,4 +1054,44 @@ Deno.test("lsm: a write that fails during a flush causes no unhandled rejection 
   engine.write([{ partition: 0, key: key(1), record: record(1, 1_000) }]);
   await world.runFor(1_000);
   assert(engine.stats().refusing?.startsWith("poisoned"));
+});
+
+Deno.test("FAULTS 42: opening finds a misplaced table even if it has the expected seed and size", async () => {
+  const world = simulatedWorld(1);
+  const { tree, damage } = await world.settle(openTree({ ...world.place(), ...TINY }));
+  const engine = new LsmEngine(tree, damage);
+  await put(world, engine, 0, 1);
+  await world.settle(engine.compact());
+  const table = [...tree.version.tables()][0]!;
+  const number = table.number + 1;
+  world.place().disk.rename(tablePath(DIRECTORY, table.number), tablePath(DIRECTORY, number));
+  await world.settle(
+    tree.commit({ removed: [table.number], added: [{ level: 1, table: { ...table, number } }] }),
+  );
+  await world.settle(engine.close());
+  const again = await open(world);
+  assertEquals(again.damageAtOpen.map(({ detail }) => detail), ["the file contains another table"]);
+  await world.settle(again.close());
+});
+
+Deno.test("lsm: close() waits for a running flush, so that no file changes afterwards", async () => {
+  const world = simulatedWorld(1);
+  const { disk } = world.place();
+  const synced = Promise.withResolvers<void>();
+  const slow = withMethod(disk, "open", (path, options) => {
+    const file = disk.open(path, options);
+    return path.includes(".sst")
+      ? withMethod(file, "sync", () => synced.promise.then(() => file.sync()))
+      : file;
+  });
+  const engine = await open(world, { disk: slow, memtableBytes: 1 << 20 });
+  await put(world, engine, 0, 1);
+  const compacting = engine.compact().catch(() => {});
+  await world.runFor(1000);
+  const changesAtClose = engine.close().then(() => world.changes());
+  await world.runFor(1000);
+  synced.resolve();
+  await world.settle(compacting);
+  await world.runFor(1000);
+  assertEquals(await world.settle(changesAtClose), world.changes());
 });
