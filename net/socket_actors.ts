@@ -84,7 +84,7 @@ export function outsideOf(materials: Materials, ports: Ports): Outside {
         if (forgotten !== null) void onForgotten(materials, forgotten);
         // A node that was removed while it was down learns this only when a member refuses it.
         if (code === "removed") onRemoved(materials, isLeaving(state.ring, facts.nodeId));
-        if (event === "connected") return state.trust.onAccepted(member);
+        if (event === "connected") return void state.trust.note({ kind: "accepted", member });
         system.ref<CoordinatorProtocol>("coordinator").tell("peerLost", { node: member });
         system.ref<LeadProtocol>("lead").tell("peerLost", { node: member });
         system.ref<KeyListerProtocol>("key_lister").tell("peerLost", { node: member });

@@ -8,6 +8,7 @@ import type { Handlers } from "../runtime/messages.ts";
 import type { CoordinatorProtocol } from "../coordinator/coordinator_protocol.ts";
 import type { HandoffProtocol } from "../handoff/handoff_protocol.ts";
 import type { ProcessStart } from "./facts.ts";
+import type { TrustKeeper } from "../node/trust_keeper.ts";
 import type { NodeId } from "../objects/ids.ts";
 import type { Collection } from "../replica_store/collection_rounds.ts";
 import type { RingManagerProtocol } from "../ring_manager/ring_protocol.ts";
@@ -47,6 +48,7 @@ export interface GossiperOptions extends ProcessStart {
   readonly onForgotten: (start: ProcessStart) => void;
   readonly addresses: Addresses;
   readonly collection: Collection;
+  readonly trust: TrustKeeper;
   readonly clocks: ClusterClock;
   /** Milliseconds since anything was received from a member. Infinite if the member is not connected. */
   readonly silentMs: (node: NodeId) => number;
@@ -124,6 +126,7 @@ class Gossiper {
     const { onStart, onForgotten, onDuplicate } = this.options;
     this.options.clocks.hear(from, wallMs, this.#now());
     this.options.collection.hear(from, collection);
+    void this.options.trust.note({ kind: "comparedRounds" });
     for (const announcement of addresses) this.options.addresses.onHeard(announcement);
     const gossip = decodeGossip(message);
     if (gossip === null) return;

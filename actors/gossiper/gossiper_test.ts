@@ -4,6 +4,7 @@
  * @module
  */
 
+import { testTrust } from "../node/testing/trust.ts";
 import type { NodeId } from "../objects/ids.ts";
 import { createRing, type Ring } from "../ring_manager/ring.ts";
 import { ringDigest } from "../ring_manager/ring_codec.ts";
@@ -87,6 +88,7 @@ async function begin(ring = RING) {
       toTell: () => [{ node: SELF, life: 2, address: "127.0.0.1:9" }],
     } as never,
     collection: { hear: note("rounds of"), report: () => ROUNDS } as never,
+    trust: testTrust(),
     clocks: {
       hear: (node: NodeId, wallMs: number) => void told.push(`clock of ${short(node)} ${wallMs}`),
       setMembers: (ids: readonly NodeId[]) => void told.push(`${ids.length} members`),

@@ -60,7 +60,7 @@ function mustRenew(issued: number): boolean {
   return issued > 0;
 }
 
-type Shared = "node" | "current" | "conflicts" | "wallMs" | "isConfirmed" | "collection";
+type Shared = "node" | "current" | "conflicts" | "wallMs" | "trust" | "collection";
 
 export interface HintStoreOptions extends Pick<ReplicaStoreOptions, Shared> {
   /** Opens the storage engine. `lossy` is true if hints that were acknowledged earlier may be missing. */
@@ -112,7 +112,7 @@ class HintStore {
       ...options,
       store: this.#objects,
       clock: context.environment.clock,
-      isBarred: () => this.#isBarred || !options.collection.isSure,
+      isBarred: () => this.#isBarred || !options.trust.now.knowsCollected,
       ring: () => this.#ring,
       isFenced: () => options.current().isFenced || this.#isLeaving,
       isMisplaced: ({ epoch }) => epoch < this.#ring.epoch,
@@ -226,7 +226,7 @@ class HintStore {
    * directory. Old hints could bring back deleted values.
    */
   get #isBarred(): boolean {
-    return !this.options.collection.mayTake || !this.options.isConfirmed();
+    return !this.options.trust.now.mayTake;
   }
 
   async #onKeep(body: Keep): Promise<void> {

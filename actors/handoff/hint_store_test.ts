@@ -1,3 +1,4 @@
+import { testTrust } from "../node/testing/trust.ts";
 import { type Engine, EngineError } from "../../storage/engine.ts";
 import { openMemoryEngine } from "../../storage/memory/engine.ts";
 import { withChanges } from "../../storage/testing/with_changes.ts";
@@ -49,7 +50,7 @@ const collection = (more: Partial<CollectionOptions> = {}) =>
   new Collection({
     node: NODE,
     known: NO_ROUNDS,
-    certainty: "sure",
+    trust: testTrust(),
     members: () => [NODE],
     save: () => Promise.resolve(),
     ...more,
@@ -66,7 +67,7 @@ async function begin(more: Partial<HintStoreOptions> = {}) {
     current: () => ({ ring: RING, isFenced: false }),
     conflicts: "siblings",
     wallMs: () => null,
-    isConfirmed: () => true,
+    trust: testTrust(),
     collection: collection(),
     core: HINT_STORE_CORE,
     ...more,
@@ -168,7 +169,7 @@ Deno.test("hint store: a hint that it refuses is not stored, and the answer give
     [
       ["wrong-epoch", {}, object, RING.epoch - 1],
       ["collected", deciding({ isStale: () => true })],
-      ["unavailable", { isConfirmed: () => false }],
+      ["unavailable", { trust: testTrust({ acceptedBy: [] }) }],
       ["unavailable", {
         current: () => ({ ring: { ...RING, change: { leaving: NODE } } as never, isFenced: false }),
       }],
@@ -209,7 +210,7 @@ Deno.test("hint store: a read finds every hint for a member, even if damage has 
 });
 
 Deno.test("hint store: a node returns no hints until another member has confirmed that it belongs to the cluster", async () => {
-  const { read, stop } = await begin({ isConfirmed: () => false });
+  const { read, stop } = await begin({ trust: testTrust({ acceptedBy: [] }) });
   assertEquals(await read(), "unreadable");
   await stop();
 });
@@ -376,10 +377,9 @@ Deno.test("hint store: when a new write is merged into an older hint, the hint k
 
 Deno.test("hint store: it creates no versions while its node is leaving, or has not yet learned which tombstones were garbage-collected", async () => {
   const isLeaving = { ...RING, change: { leaving: NODE } } as never;
-  const isNew = collection({ certainty: "new", members: () => [NODE, AWAY] });
   const refusals: [code: string, more: Partial<HintStoreOptions>][] = [
     ["ring-changing", { current: () => ({ ring: isLeaving, isFenced: false }) }],
-    ["unavailable", { collection: isNew }],
+    ["unavailable", { trust: testTrust({ rounds: "new" }) }],
   ];
   for (const [code, more] of refusals) {
     const { heard, createVersion, texts, stop } = await begin(more);

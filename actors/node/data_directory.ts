@@ -3,15 +3,21 @@ import { type Acceptor, acceptorOf } from "../ring_manager/commit.ts";
 import type { OperatorOptions } from "../operator/options.ts";
 import { decodeAcceptor, encodeAcceptor } from "../ring_manager/commit_codec.ts";
 import { createRing, type Ring } from "../ring_manager/ring.ts";
-import { decodeUtf8, encodeUtf8, toHex } from "../runtime/bytes.ts";
+import { putId } from "../objects/layout.ts";
+import { NO_ROUNDS, type Rounds } from "../replica_store/collection_rounds.ts";
+import { decodeUtf8, encodeUtf8, putU64, toHex, u64At } from "../runtime/bytes.ts";
 import type { Environment } from "../runtime/environment.ts";
-import { type NodeJournal, openNodeJournal } from "./node_journal.ts";
+import { type Fact, type NodeJournal, openNodeJournal } from "./node_journal.ts";
 import { forgetStarts } from "./starts.ts";
 import type { Settings } from "./options.ts";
-import { backupFacts, newClusterFacts, NO_TRUST, trustFacts } from "./trust.ts";
+import { FULL_TRUST, NO_TRUST } from "./trust.ts";
+import { savedTrust, trustRecord } from "./trust_record.ts";
 
 const VOTE = "vote";
 const ASKED = "asked";
+const ROUNDS = "collection";
+/** In a backup: whether the node had all acknowledged writes. */
+const WAS_COMPLETE = "was-whole";
 
 export function journalDirectory(path: string): string {
   return `${path}/node`;
@@ -30,7 +36,7 @@ export function openJournal(
   return openNodeJournal({
     ...environment,
     directory: journalDirectory(path),
-    doubts: trustFacts(NO_TRUST),
+    doubts: trustRecord(NO_TRUST),
     vital: [VOTE],
   });
 }
@@ -38,7 +44,8 @@ export function openJournal(
 /** Mark a backup of a data directory as possibly out of date; see `trust.ts`. */
 export async function markAsBackup(path: string, environment: JournalEnvironment): Promise<void> {
   await using journal = await openJournal({ path }, environment);
-  await journal.setAll(backupFacts(journal));
+  const wasComplete = savedTrust(journal).missing === "nothing";
+  await journal.setAll([[WAS_COMPLETE, Uint8Array.from(wasComplete ? [1] : [])], ...trustRecord(NO_TRUST)]);
 }
 
 /** Make a restored directory part of a new cluster, and return the cluster's ring; see `offline/restore.ts`. */
@@ -51,8 +58,24 @@ export async function beginCluster(path: string, environment: JournalEnvironment
   await saveVote(journal, encodeAcceptor(acceptorOf(ring)));
   await forgetStarts(journal, ring.members.map(({ id }) => id));
   await journal.settle();
-  await journal.setAll(newClusterFacts(journal, ring.clusterId));
+  // No member of the new cluster has newer votes, rounds or data. The data is as complete as it was in the backup.
+  const { missing, outdated } = journal.get(WAS_COMPLETE)?.length ? FULL_TRUST : savedTrust(journal);
+  await journal.setAll([...trustRecord({ ...FULL_TRUST, missing, outdated }), roundsFact(ring, NO_ROUNDS)]);
   return ring;
+}
+
+/** Returns the saved round numbers of tombstone collection; null if the journal has none of this cluster. */
+export function loadRounds(journal: NodeJournal, { clusterId }: Ring): Rounds | null {
+  const bytes = journal.get(ROUNDS);
+  if (bytes === null || toHex(bytes.subarray(0, 16)) !== clusterId) return null;
+  return { announced: u64At(bytes, 16), closed: u64At(bytes, 24), sealed: u64At(bytes, 32) };
+}
+
+export function roundsFact({ clusterId }: Ring, { announced, closed, sealed }: Rounds): Fact {
+  const bytes = new Uint8Array(40);
+  putId(bytes, 0, clusterId);
+  putU64(bytes, putU64(bytes, putU64(bytes, 16, announced), closed), sealed);
+  return [ROUNDS, bytes];
 }
 
 export function loadVote(journal: NodeJournal): Acceptor {

@@ -11,8 +11,8 @@
  *   durable before {@link openNodeJournal} returns.
  * - The time when the directory was created shows later whether the directory is a copy ({@link NodeJournal.isCopy}).
  *
- * If the journal was damaged, or the directory is an older copy, any fact may be out of date. Then the journal stores
- * the values in {@link NodeJournalOptions.doubts}, which tell the node not to trust its votes and data.
+ * If the journal was damaged, any fact may be out of date. Then the journal stores the values in
+ * {@link NodeJournalOptions.doubts}, which tell the node not to trust its votes and data.
  */
 
 import { array, bytesOf, hex, u64 } from "../runtime/binary.ts";
@@ -42,7 +42,7 @@ const REWRITE_BYTES = 1024 * 1024;
 const COPIES = 2;
 
 export interface NodeJournalOptions extends Omit<JournalOptions, "sync"> {
-  /** Values that mark the node as unreliable. Stored if the journal was damaged or is an older copy. Default: none. */
+  /** Values that mark the node as unreliable. Stored if the journal was damaged. Default: none. */
   readonly doubts?: readonly Fact[];
   /** The names of values that must exist. If damage has destroyed one, the journal does not open. Default: none. */
   readonly vital?: readonly string[];
@@ -78,7 +78,7 @@ export async function openNodeJournal(options: NodeJournalOptions): Promise<Node
     // Append all values again. Then each is in two places, and damage in one place cannot destroy it.
     for (const fact of facts) journal.append(FACT_RECORD, encodeFact(fact));
     await journal.sync();
-    return new NodeJournal(journal, facts, birth, doubts);
+    return new NodeJournal(journal, facts, birth);
   } catch (error) {
     await journal.close().catch(() => {});
     throw asEngineError(error);
@@ -100,7 +100,6 @@ export class NodeJournal implements AsyncDisposable {
     readonly journal: Journal,
     readonly facts: Map<string, Uint8Array>,
     readonly birth: Uint8Array | null,
-    readonly doubts: readonly Fact[],
   ) {
     this.identity = toHex(facts.get(IDENTITY)!);
   }
@@ -148,8 +147,7 @@ export class NodeJournal implements AsyncDisposable {
 
   /**
    * Called when this journal turns out to be an older copy: another member remembers a process start of this node that
-   * the journal lacks. Saves the `doubts` values, which mark the node's state as unreliable, and raises the start
-   * number above the remembered one.
+   * the journal lacks. Saves that start, and raises the start number above it.
    */
   async outlive({ startNumber, bootId }: ProcessStart): Promise<void> {
     // Include values that are not durable yet. Otherwise this call could undo an earlier call of `outlive`.
@@ -158,11 +156,10 @@ export class NodeJournal implements AsyncDisposable {
     const [own, ...past] = decodeBoots(newest.get(BOOTS));
     const boots = encodeBoots([...new Set([own!, bootId, ...past])]);
     const outlived: Fact = [OUTLIVED, bytesOf(u64, Math.max(decodeCount(newest.get(OUTLIVED)), startNumber))];
-    const doubts = this.hasOutlived(startNumber) ? [] : this.doubts;
-    await this.#set([...doubts, outlived, [START_NUMBER, bytesOf(u64, next)], [BOOTS, boots]]);
+    await this.#set([outlived, [START_NUMBER, bytesOf(u64, next)], [BOOTS, boots]]);
   }
 
-  /** Whether {@link outlive} has saved a later start than this one. The doubts of that call cover this start, too. */
+  /** Whether {@link outlive} has saved a later start than this one. Then the node has already refilled, or does so. */
   hasOutlived(startNumber: number): boolean {
     return startNumber < decodeCount(this.facts.get(OUTLIVED));
   }

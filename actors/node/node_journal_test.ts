@@ -111,10 +111,10 @@ Deno.test("FAULTS 41: a journal that has lost the node's id or a vital entry doe
 
 Deno.test("node journal: outlive() saves the id of a process start that the journal lacks, and gives the current start a higher number", async () => {
   const world = simulatedWorld(1);
-  const node = await openWith(world, { doubts: [["in-doubt", BYTES]] });
+  const node = await open(world);
   const { bootId } = node;
   await world.settle(node.outlive({ startNumber: 7, bootId: "f".repeat(16) }));
-  assertEquals([node.startNumber, node.get("in-doubt")], [8, BYTES]);
+  assertEquals(node.startNumber, 8);
   await world.settle(node.outlive({ startNumber: 3, bootId: "e".repeat(16) }));
   assertEquals([node.startNumber, node.bootId], [8, bootId]);
   assertEquals(node.pastBootIds, ["e".repeat(16), "f".repeat(16)]);

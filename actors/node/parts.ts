@@ -3,7 +3,7 @@
 import { Access } from "../access/access.ts";
 import type { GossiperProtocol } from "../gossiper/gossiper_protocol.ts";
 import { backUp, type BackupSource } from "./backup.ts";
-import { askedOf, loadVote, saveVote } from "./data_directory.ts";
+import { askedOf, loadRounds, loadVote, roundsFact, saveVote } from "./data_directory.ts";
 import type { ProcessStart } from "../gossiper/facts.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import type { Reserve } from "./reserve.ts";
@@ -12,7 +12,7 @@ import { openHintStore, openStore } from "./stores.ts";
 import type { NodeParts } from "./tree.ts";
 import type { NodeStatus } from "../operator/operator_protocol.ts";
 import { Budget } from "../repair/budget.ts";
-import { Collection } from "../replica_store/collection_rounds.ts";
+import { Collection, NO_ROUNDS } from "../replica_store/collection_rounds.ts";
 import type { ReplicaStoreProtocol } from "../replica_store/store_protocol.ts";
 import type { Environment } from "../runtime/environment.ts";
 import { ActorSystem } from "../runtime/mod.ts";
@@ -23,7 +23,6 @@ import type { OperatorOptions } from "../operator/options.ts";
 import * as passwords from "../runtime/real/passwords.ts";
 import { Tracer } from "../runtime/tracing.ts";
 import { EngineError } from "../../storage/engine.ts";
-import { NO_TRUST, roundFacts, savedRounds } from "./trust.ts";
 
 /** The version of this release, as in deno.json. */
 export const VERSION = "0.1.0";
@@ -67,21 +66,22 @@ export function materialsOf(
   const { env, journal } = prepared;
   const { nodeId: node, bootId, address } = state.facts;
   const members = () => state.ring.members.map(({ id }) => id);
-  const collection: Collection = new Collection({
+  const { trust } = state;
+  const collection = new Collection({
     node,
     members,
-    ...savedRounds(journal, state.ring),
-    save: (report) => journal.setAll(roundFacts(state.ring.clusterId, report)),
-    onMissed() {
-      // A joining node keeps its vote, because it can miss a round without a snapshot: a member may crash after it has
-      // admitted the node, start with the old ring, and finish rounds without the node (seed 9501037).
-      const mayVote = state.ring.change?.joining === node && state.trust.mayVote;
-      env.log.error(mayVote ? MISSED_ROUND : OLDER_COPY, { announced: collection.announced });
-      // The journal saves this before the new round numbers. So after a crash the node has the doubts or notices again.
-      state.trust.save({ ...NO_TRUST, mayVote }).catch(() => {});
-      system.ref<ReplicaStoreProtocol>("replica_store").tell("loseAll", {});
-    },
+    trust,
+    known: loadRounds(journal, state.ring) ?? NO_ROUNDS,
+    save: (rounds) => trust.save([roundsFact(state.ring, rounds)]),
   });
+  trust.onOlderCopy = () => {
+    const facts = { life: journal.startNumber, announced: collection.announced };
+    env.log.error(trust.now.mayVote ? MISSED_ROUND : OLDER_COPY, facts);
+    collection.forgetReports();
+    const told = system.ref<ReplicaStoreProtocol>("replica_store").tell("loseAll", {});
+    // The store serves nothing until it has marked its copies. If its mailbox is full, a restart marks them.
+    if (told === "overloaded") system.crash("replica_store");
+  };
   const budget = new Budget(env.clock);
   const tracer = new Tracer({ node: address, process: bootId, clock: env.clock });
   const system = new ActorSystem({ node, environment: env, tracer });
@@ -141,20 +141,19 @@ export function partsOf(materials: Materials, outside: Outside): NodeParts {
 function storesOf(materials: Materials): Pick<NodeParts, "ringManager" | "replicaStore" | "hintStore"> {
   const { settings: { conflicts }, cores, journal, collection, state } = materials;
   const { trust, wallMs, facts: { nodeId: node } } = state;
-  const isConfirmed = () => trust.isConfirmed;
-  const common = { node, conflicts, wallMs, collection, current: () => state.current, isConfirmed };
+  const common = { node, conflicts, wallMs, collection, current: () => state.current, trust };
   return {
     ringManager: {
       node,
       load: () => loadVote(journal),
-      mayVote: () => trust.mayVote,
-      restoreVote: () => trust.restoreVote(),
+      trust,
       save: (vote) => saveVote(journal, vote),
       core: cores.ringManager,
       onCurrent: (current) => {
-        const isOther = current.ring.clusterId !== state.ring.clusterId;
+        const isOtherCluster = current.ring.clusterId !== state.ring.clusterId;
         state.current = current;
-        if (isOther) collection.enter();
+        if (isOtherCluster) collection.enter();
+        void trust.note({ kind: "ring", ...state.standing(), isOtherCluster });
       },
       onRemoved: (wasLeaving) => onRemoved(materials, wasLeaving),
     },
@@ -162,11 +161,7 @@ function storesOf(materials: Materials): Pick<NodeParts, "ringManager" | "replic
       ...common,
       core: cores.replicaStore,
       open: () => openStore(materials),
-      onOutdated: (partitions) => trust.save({ outdated: partitions }),
       refusing: () => state.refusingWrites(),
-      // The node has fetched all missing data. If it cannot save this fact, it fetches the data again after a restart.
-      onComplete: () => void trust.save({ missing: "nothing" }).catch(() => {}),
-      onIncomplete: () => trust.save({ missing: "any" }),
     },
     hintStore: { ...common, core: cores.hintStore, open: () => openHintStore(materials) },
   };
@@ -174,12 +169,13 @@ function storesOf(materials: Materials): Pick<NodeParts, "ringManager" | "replic
 
 function gossiperOf(materials: Materials): NodeParts["gossiper"] {
   const { settings: { heartbeat }, cores, journal, collection, state, system } = materials;
-  const { addresses, clocks, facts: { nodeId: node, bootId } } = state;
+  const { addresses, clocks, trust, facts: { nodeId: node, bootId } } = state;
   return {
     node,
     bootId,
     clocks,
     collection,
+    trust,
     addresses,
     heartbeat,
     core: cores.gossiper,
@@ -259,24 +255,25 @@ export function duplicate({ facts }: NodeState): string {
  * from the other members, and no longer votes.
  */
 export async function onForgotten(
-  { env, journal, collection, state, system }: Materials,
+  { env, journal, state, system }: Materials,
   start: ProcessStart,
 ): Promise<void> {
-  // Several members may make the same report. Ignore it if this node has handled it already.
-  if (state.trust.knows(start)) return;
-  // A member that runs on an older copy itself may report a start from before this node's last refill. This node must
-  // not doubt its data again: two owners that both doubt their copies merge them, and deleted values come back.
-  if (!journal.hasOutlived(start.startNumber)) {
-    collection.doubt();
-    env.log.error(OLDER_COPY, { life: journal.startNumber, known: start.startNumber });
-    system.ref<ReplicaStoreProtocol>("replica_store").tell("loseAll", {});
-  }
+  const { startNumber, bootId } = start;
+  // Several members may make the same report. Ignore it if this node has handled it already, or is handling it.
+  const isKnown = journal.pastBootIds.includes(bootId) && journal.startNumber > startNumber;
+  if (isKnown || state.learning.has(bootId)) return;
+  state.learning.add(bootId);
   try {
-    await state.trust.onForgotten(start);
+    // A member that runs on an older copy itself may report a start from before this node's last refill. This node must
+    // not doubt its data again: two owners that both doubt their copies merge them, and deleted values come back.
+    if (!journal.hasOutlived(startNumber)) await state.trust.note({ kind: "forgotStart" });
+    await journal.outlive(start);
     system.ref<GossiperProtocol>("gossiper").tell("outlive", { startNumber: journal.startNumber });
     for (const { id } of state.ring.members) state.dial(id);
   } catch (error) {
     // Members refuse this node until the save succeeds. Each refusal calls this function, which retries the save.
     env.log.error("cannot save that the directory is an older copy; trying again", { error: String(error) });
+  } finally {
+    state.learning.delete(bootId);
   }
 }

@@ -18,7 +18,10 @@ import { loadAddress, saveAddress } from "./saved_addresses.ts";
 import type { About, Facts, NodeFacts } from "../gossiper/facts.ts";
 import type { Version } from "../runtime/protocol_version.ts";
 import { Starts } from "./starts.ts";
-import { Trust } from "./trust.ts";
+import { loadRounds } from "./data_directory.ts";
+import { atStart, type Standing } from "./trust.ts";
+import { TrustKeeper } from "./trust_keeper.ts";
+import { savedTrust } from "./trust_record.ts";
 import type { Settings } from "./options.ts";
 
 /**
@@ -53,7 +56,9 @@ export class NodeState {
   ports: readonly string[] = ["listener"];
   /** Why the node does not serve normally, for example `draining`; null if it does. */
   condition: string | null = null;
-  readonly trust: Trust;
+  readonly trust: TrustKeeper;
+  /** The boot ids of earlier starts that other members have reported, and that are being added to the journal. */
+  readonly learning = new Set<string>();
   /** Remembers the process starts of other nodes, to detect older copies of data directories. */
   readonly starts: Starts;
   readonly addresses: Addresses;
@@ -123,7 +128,19 @@ export class NodeState {
       onMoved: (node) => this.dial(node),
     });
     saveAddress(journal, own());
-    this.trust = new Trust(journal, current, environment.log);
+    const found = {
+      ...this.standing(),
+      isCopy: journal.isCopy,
+      hasRounds: loadRounds(journal, ring) !== null,
+    };
+    this.trust = new TrustKeeper(atStart(savedTrust(journal), found), journal);
+  }
+
+  /** Returns what the ring says about this node. */
+  standing(): Standing {
+    const { members, change } = this.ring;
+    const others = members.map(({ id }) => id).filter((id) => id !== this.member.id);
+    return { others, isJoining: change?.joining === this.member.id };
   }
 
   /** Returns the time of the cluster, the median of the members' clocks. Null while it is not known. */
@@ -169,15 +186,16 @@ export class NodeState {
     others: Pick<NodeStatus, "clockAheadMs" | "openHttp" | "traces">,
   ): RuntimeFigures {
     const { deadLetters, remoteLost, perActor } = system.stats();
+    const { isConfirmed, mayVote } = this.trust.now;
     return {
       isStopping: this.condition !== null,
       refusing: this.#journal.refusing,
-      isConfirmed: this.trust.isConfirmed,
+      isConfirmed,
       condition: this.condition ?? this.#journal.refusing ??
-        (this.trust.isUnconfirmedCopy ? MOVED : null),
+        (this.#journal.isCopy && !isConfirmed ? MOVED : null),
       status: {
         ...others,
-        votes: this.trust.mayVote,
+        votes: mayVote,
         uptimeMs: Math.round(this.environment.clock.now() - this.#startedAt),
         messages: { deadLetters, lostToPeers: remoteLost },
         actors: perActor.map(({ name, restarts, mailboxDepth: waiting, handled, overloaded: refused }) => (

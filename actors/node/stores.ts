@@ -11,7 +11,7 @@ import { hintsDirectory, journalDirectory } from "./data_directory.ts";
 import type { Fact, NodeJournal } from "./node_journal.ts";
 import { reserveDisk } from "./reserve.ts";
 import type { Materials } from "./parts.ts";
-import { mayHaveLost, savedTrust, trustFacts, trustInStore } from "./trust.ts";
+import { mayHaveLost, trustInStore } from "./trust.ts";
 
 /** The journal saves the ids of the replica store and the hint store under these names, to detect a replaced store. */
 const STORE = "store";
@@ -42,16 +42,13 @@ export const NODE_MEMORY_CORE = {
 export type NodeMemoryCore = typeof NODE_MEMORY_CORE;
 
 /**
- * Opens the store with the node's own data. In the result, `lossy` means that acknowledged writes may be missing.
- * `isSerious` means that the loss may affect writes of any age, not only the last ones before a crash. `outdated` lists
- * the partitions whose copies may be outdated.
+ * Opens the store with the node's own data, and saves how far the node may trust it.
  *
  * @throws {Error} when the directory has data of another engine, or does not say to which node its data belongs
  */
-export async function openStore(
-  materials: Materials,
-): Promise<{ engine: Engine; lossy: boolean; isSerious: boolean; outdated: readonly number[] }> {
-  const { settings: { path, engine: name }, cores: { memory: core }, journal, reserve } = materials;
+export async function openStore(materials: Materials): Promise<Engine> {
+  const { settings: { path, engine: name }, cores: { memory: core }, journal, reserve, state: { trust } } =
+    materials;
   const memtableBytes = memtableBytesOf(journal.identity);
   const open: typeof openEngine = (engine, options) =>
     core.openEngine(engine, { ...options, memtableBytes } as OpenEngineOptions);
@@ -65,24 +62,13 @@ export async function openStore(
       );
     }
     const { facts, ...known } = compareId(journal, STORE, engine);
-    const saved = savedTrust(journal);
-    const hadOutdated = saved.outdated === "all" || saved.outdated.length > 0;
-    const store = { damage: engine.damageAtOpen, partitions, ...known };
-    const { missing, outdated } = trustInStore(saved, store, core);
-    // `missing` says which writes the store may lack. Save it even if it is unchanged, because a pending journal write
-    // may still reset it. If the store is new, save `missing` and the store's id atomically. If a crash left only the
-    // id, the node would mistake the new, empty store for a complete one.
-    await journal.setAll([
-      ...trustFacts({
-        ...missing !== "nothing" && { missing },
-        ...(hadOutdated || outdated.length > 0) && { outdated },
-      }),
-      ...facts,
-    ]);
-    return { lossy: missing !== "nothing", isSerious: missing === "any", outdated };
+    const found = trustInStore(trust.now, { damage: engine.damageAtOpen, partitions, ...known }, core);
+    // Save the id of a new store together with the trust. If a crash left only the id, the node would mistake the new,
+    // empty store for a complete one.
+    await trust.note({ kind: "storeChecked", ...found }, facts);
   });
   reserve.refill();
-  return opened;
+  return opened.engine;
 }
 
 /**

@@ -1,5 +1,5 @@
 /**
- * Decides how far a node may rely on its data directory. The node's journal saves these decisions.
+ * Decides how far a node may rely on its data directory. This module is pure; `trust_keeper.ts` saves its results.
  *
  * A directory may be damaged, moved, restored from a backup, or replaced by an older copy. So the node may have
  * forgotten four things. For each of them, there is a rule that prevents harm:
@@ -11,116 +11,190 @@
  * - rounds of tombstone collection: the node could accept data that was deleted. So it accepts no data, until the other
  *   members have reported the numbers of their rounds.
  *
- * Only the other members know whether a directory is an older copy (`starts.ts`): see {@link Trust.isConfirmed}.
+ * Only the other members know whether a directory is an older copy. They may remember a start of the node that its
+ * journal lacks (`starts.ts`), or they may have finished a round of tombstone collection without it.
+ *
+ * {@link atStart} and {@link after} collect the {@link Evidence}, and {@link trustOf} turns it into the {@link Trust}.
  */
 
 import type { Damage } from "../../storage/engine.ts";
-import { putId } from "../objects/layout.ts";
 import type { NodeId } from "../objects/ids.ts";
-import { type CollectionOptions, NO_ROUNDS, type RoundsReport } from "../replica_store/collection_rounds.ts";
-import type { Ring } from "../ring_manager/ring.ts";
-import { array, bytesOf, u16 } from "../runtime/binary.ts";
-import { readWhole } from "../runtime/byte_reader.ts";
-import { putU64, toHex, u64At } from "../runtime/bytes.ts";
-import type { Log } from "../runtime/environment.ts";
-import type { ProcessStart } from "../gossiper/facts.ts";
-import type { Fact, NodeJournal } from "./node_journal.ts";
 
-export interface SavedTrust {
-  /** Whether the node remembers every vote that it has given. */
+/** What a node may claim. The ring manager, the gossiper, both stores and tombstone collection read this value. */
+export interface Trust extends Pick<SavedTrust, "missing" | "outdated"> {
+  /** Whether the node may vote on the next ring. */
   readonly mayVote: boolean;
-  /** Which acknowledged writes may be missing. `last`: only the last ones before a crash. */
-  readonly missing: "nothing" | "last" | "any";
-  /** Whether the saved round numbers of tombstone collection are certainly up to date. */
+  /** Whether other members have confirmed that the directory is not an older copy. Until then no data is served. */
+  readonly isConfirmed: boolean;
+  /** Whether the node knows the latest round of tombstone collection, so that it can refuse older objects. */
   readonly knowsCollected: boolean;
-  readonly outdated: readonly number[] | "all";
+  /** Whether the node still adopts the round numbers that other members report. */
+  readonly isLearningRounds: boolean;
+  /** Whether the stores may accept objects. */
+  readonly mayTake: boolean;
 }
 
-export const NO_TRUST: SavedTrust = {
-  mayVote: false,
-  missing: "any",
-  knowsCollected: false,
-  outdated: "all",
+/** The part of the evidence that must survive a restart. One record in the journal holds it: `trust_record.ts`. */
+export interface SavedTrust {
+  /** Whether the node remembers every vote that it has given. */
+  readonly remembersVotes: boolean;
+  /** Which acknowledged writes the store may lack. `last`: only the last ones before a crash. */
+  readonly missing: "nothing" | "last" | "any";
+  /** The partitions that may hold values that were deleted. It is `all` until the store has listed its partitions. */
+  readonly outdated: readonly number[] | "all";
+  /** Whether the node's round numbers are up to date. `new`: it has just joined. `doubted`: it may have lost some. */
+  readonly rounds: "sure" | "new" | "doubted";
+}
+
+/** The saved trust of a node that has forgotten nothing. */
+export const FULL_TRUST: SavedTrust = {
+  remembersVotes: true,
+  missing: "nothing",
+  outdated: [],
+  rounds: "sure",
 };
 
-/** The names of the values in the journal. They are on disk, so they never change; see `storage/FORMAT.md`. */
-const ABSTAINS = "abstains";
-const INCOMPLETE = "not-whole";
-const UNSURE = "unsure";
-const OUTDATED = "suspects";
-const WAS_COMPLETE = "was-whole";
-const COLLECTION = "collection";
-const NO = new Uint8Array(0);
-const YES = Uint8Array.of(1);
-const MISSING = { nothing: NO, last: Uint8Array.of(2), any: YES } as const;
-/** The outdated partitions. `YES` is not a valid list, and stands for all partitions. */
-const partitionList = array(null, u16);
+/** The saved trust of a backup, of an older copy, and of a damaged journal. */
+export const NO_TRUST: SavedTrust = {
+  remembersVotes: false,
+  missing: "any",
+  outdated: "all",
+  rounds: "doubted",
+};
 
-export function savedTrust(journal: Pick<NodeJournal, "get">): SavedTrust {
-  const [lost, outdated] = [journal.get(INCOMPLETE) ?? NO, journal.get(OUTDATED) ?? NO];
+/** What the ring says about this node. */
+export interface Standing {
+  /** The ids of the other members. */
+  readonly others: readonly NodeId[];
+  readonly isJoining: boolean;
+}
+
+/** What a node has found at its start, and what has happened since. */
+export interface Evidence extends SavedTrust, Standing {
+  /** Whether the directory was moved or restored, and the journal does not yet say that it is the newest copy. */
+  readonly isCopy: boolean;
+  /** Whether the node was the only member at its start. Then nobody can know a newer copy. */
+  readonly wasAlone: boolean;
+  /** Members that have accepted the node in a handshake. Unless the directory is a copy, only the first is listed. */
+  readonly acceptedBy: readonly NodeId[];
+  /** Whether the node has compared its round numbers with those of another member. */
+  readonly hasComparedRounds: boolean;
+}
+
+/** Something that changes what a node may claim. */
+export type TrustEvent =
+  /** The ring has changed. `isOtherCluster`: the node has just entered this cluster. */
+  | Standing & { readonly kind: "ring"; readonly isOtherCluster: boolean }
+  /** A member has accepted this node in a handshake. */
+  | { readonly kind: "accepted"; readonly member: NodeId }
+  /** Gossip has brought the round numbers of another member, and the node has compared them with its own. */
+  | { readonly kind: "comparedRounds" }
+  /** The node has adopted the latest round numbers. */
+  | { readonly kind: "learnedRounds" }
+  /** The journal now says that the moved or restored directory is the newest copy. */
+  | { readonly kind: "settled" }
+  /** A member remembers a start of this node that the journal lacks. */
+  | { readonly kind: "forgotStart" }
+  /** The other members have finished a round of tombstone collection that this node does not know. */
+  | { readonly kind: "missedRound" }
+  /** An operator lets the node vote again. `actors/operator/restore_votes.ts` explains when this is safe. */
+  | { readonly kind: "voteRestored" }
+  /** The store has checked all its partitions: when it opened, or after the directory turned out to be older. */
+  | StoreTrust & { readonly kind: "storeChecked" }
+  /** The store has lost records. */
+  | { readonly kind: "lostWrites" }
+  /** The store has fetched all missing writes from the other owners. */
+  | { readonly kind: "refilled" }
+  /** The store has a new list of the partitions that may be outdated. */
+  | { readonly kind: "outdated"; readonly partitions: readonly number[] };
+
+/** Returns the evidence at the start of a node. `hasRounds`: the journal has round numbers of this cluster. */
+export function atStart(
+  saved: SavedTrust,
+  { hasRounds, ...found }: Standing & { readonly isCopy: boolean; readonly hasRounds: boolean },
+): Evidence {
+  const wasAlone = found.others.length === 0;
+  const rounds = saved.rounds === "sure" && !hasRounds && !wasAlone ? "new" : saved.rounds;
+  return { ...saved, ...found, rounds, wasAlone, acceptedBy: [], hasComparedRounds: false };
+}
+
+/** Returns the evidence after an event. Frequent events that change nothing return the same object. */
+export function after(known: Evidence, event: TrustEvent): Evidence {
+  // The store has not yet heard that the directory is an older copy, so its good news is out of date.
+  const isStoreBehind = known.outdated === "all";
+  switch (event.kind) {
+    case "ring": {
+      const { others, isJoining, isOtherCluster } = event;
+      return { ...known, others, isJoining, rounds: isOtherCluster ? "new" : known.rounds };
+    }
+    case "accepted": {
+      const isNews = known.isCopy ? !known.acceptedBy.includes(event.member) : known.acceptedBy.length === 0;
+      return isNews ? { ...known, acceptedBy: [...known.acceptedBy, event.member] } : known;
+    }
+    case "comparedRounds":
+      return known.hasComparedRounds ? known : { ...known, hasComparedRounds: true };
+    case "learnedRounds":
+      return { ...known, rounds: "sure" };
+    case "settled":
+      return { ...known, isCopy: false };
+    case "forgotStart":
+      return { ...known, ...NO_TRUST };
+    case "missedRound":
+      // A joining node keeps its vote, because it can miss a round without a snapshot: a member may crash after it has
+      // admitted the node, start with the old ring, and finish rounds without the node (seed 9501037).
+      return { ...known, ...NO_TRUST, remembersVotes: known.isJoining && trustOf(known).mayVote };
+    case "voteRestored":
+      return { ...known, remembersVotes: true };
+    case "storeChecked":
+      return { ...known, missing: event.missing, outdated: event.outdated };
+    case "lostWrites":
+      return { ...known, missing: "any" };
+    case "refilled":
+      return isStoreBehind ? known : { ...known, missing: "nothing" };
+    case "outdated":
+      return isStoreBehind ? known : { ...known, outdated: event.partitions };
+  }
+}
+
+/** Decides what a node may claim. */
+export function trustOf(known: Evidence): Trust {
+  const { remembersVotes, isCopy, missing, outdated, rounds, others } = known;
+  const isConfirmed = isNewest(known) && outdated !== "all";
+  const knowsCollected = rounds === "sure" || others.length === 0;
   return {
-    mayVote: !isSet(journal, ABSTAINS),
-    missing: lost.length === 0 ? "nothing" : lost[0] === MISSING.last[0] ? "last" : "any",
-    knowsCollected: !isSet(journal, UNSURE),
-    outdated: readWhole(outdated, partitionList.read) ?? "all",
+    mayVote: remembersVotes && !isCopy,
+    missing,
+    outdated,
+    isConfirmed,
+    knowsCollected,
+    isLearningRounds: rounds !== "sure",
+    // A node that has just joined accepts objects at once: it has promised nothing about tombstones yet.
+    mayTake: isConfirmed && (knowsCollected || rounds === "new"),
   };
 }
 
-function isSet(journal: Pick<NodeJournal, "get">, name: string): boolean {
-  return (journal.get(name) ?? NO).length > 0;
+/**
+ * Whether the members had the chance to notice an older copy. A handshake reveals a missing start, and gossip reveals
+ * a missed round. One handshake is enough, unless the directory was moved or restored: then all members must accept it.
+ */
+export function isNewest({ others, isCopy, wasAlone, acceptedBy, hasComparedRounds }: Evidence): boolean {
+  if (others.length === 0 || wasAlone && !isCopy) return true;
+  return hasComparedRounds &&
+    (isCopy ? others.every((id) => acceptedBy.includes(id)) : acceptedBy.length > 0);
 }
 
-export function trustFacts({ mayVote, missing, knowsCollected, outdated }: Partial<SavedTrust>): Fact[] {
-  const facts: Fact[] = [];
-  if (mayVote !== undefined) facts.push([ABSTAINS, mayVote ? NO : YES]);
-  if (missing !== undefined) facts.push([INCOMPLETE, MISSING[missing]]);
-  if (knowsCollected !== undefined) facts.push([UNSURE, knowsCollected ? NO : YES]);
-  if (outdated === "all") facts.push([OUTDATED, YES]);
-  else if (outdated !== undefined) facts.push([OUTDATED, bytesOf(partitionList, outdated)]);
-  return facts;
-}
-
-/** Returns journal values for a backup. They mark it as possibly outdated, and say whether the node lacked writes. */
-export function backupFacts(journal: Pick<NodeJournal, "get">): Fact[] {
-  return [[WAS_COMPLETE, savedTrust(journal).missing === "nothing" ? YES : NO], ...trustFacts(NO_TRUST)];
-}
-
-/** Returns the journal values for a backup that is restored as a new cluster, in which no member has newer data. */
-export function newClusterFacts(journal: Pick<NodeJournal, "get">, clusterId: string): Fact[] {
-  const isComplete = isSet(journal, WAS_COMPLETE);
-  return [
-    ...trustFacts({ mayVote: true, ...(isComplete && { missing: "nothing", outdated: [] }) }),
-    ...roundFacts(clusterId, { ...NO_ROUNDS, isSure: true }),
-  ];
-}
-
-/** Returns the saved round numbers of tombstone collection. `certainty` tells how far the node can rely on them. */
-export function savedRounds(
-  journal: Pick<NodeJournal, "get">,
-  { clusterId, members }: Ring,
-): Pick<CollectionOptions, "known" | "certainty"> {
-  const { knowsCollected } = savedTrust(journal);
-  const bytes = journal.get(COLLECTION);
-  if (bytes === null || toHex(bytes.subarray(0, 16)) !== clusterId) {
-    const isNew = members.length > 1;
-    return { known: NO_ROUNDS, certainty: !knowsCollected ? "doubted" : isNew ? "new" : "sure" };
-  }
-  const known = { announced: u64At(bytes, 16), closed: u64At(bytes, 24), sealed: u64At(bytes, 32) };
-  return { known, certainty: knowsCollected ? "sure" : "doubted" };
-}
-
-export function roundFacts(clusterId: string, { announced, closed, sealed, isSure }: RoundsReport): Fact[] {
-  const bytes = new Uint8Array(40);
-  putId(bytes, 0, clusterId);
-  putU64(bytes, putU64(bytes, putU64(bytes, 16, announced), closed), sealed);
-  return [[COLLECTION, bytes], ...trustFacts({ knowsCollected: isSure })];
+/** Which writes a store may lack, and which of its partitions may be outdated. */
+export interface StoreTrust extends Pick<SavedTrust, "missing"> {
+  readonly outdated: readonly number[];
 }
 
 export interface StoreFacts {
   /** Whether something in the store is damaged, or was cut off by a crash. */
   readonly isDamaged: boolean;
   readonly wasIncomplete: boolean;
+  /** Whether the journal has the id of a store. */
   readonly hadStore: boolean;
+  /** Whether the opened store has this id. */
   readonly isTheSame: boolean;
 }
 
@@ -128,97 +202,26 @@ export function mayHaveLost({ isDamaged, wasIncomplete, hadStore, isTheSame }: S
   return isDamaged || wasIncomplete || (hadStore && !isTheSame);
 }
 
-export interface OpenedStore extends Pick<StoreFacts, "hadStore" | "isTheSame"> {
+export interface FoundStore extends Pick<StoreFacts, "hadStore" | "isTheSame"> {
   readonly damage: readonly Damage[];
   readonly partitions: readonly number[];
 }
 
-/** Decide which writes a store may lack, and which partitions may be outdated. */
+/** Decides how far a node may rely on a store that it has just opened. */
 export function trustInStore(
-  saved: Pick<SavedTrust, "missing" | "outdated">,
-  { damage, partitions, hadStore, isTheSame }: OpenedStore,
+  before: Pick<Trust, "missing" | "outdated">,
+  { damage, partitions, hadStore, isTheSame }: FoundStore,
   core: { readonly mayHaveLost: typeof mayHaveLost } = { mayHaveLost },
-): { readonly missing: SavedTrust["missing"]; readonly outdated: readonly number[] } {
+): StoreTrust {
   // A truncated record at the end of the log counts as damage too. It may be an unacknowledged write, but it may also
   // be an acknowledged write that was damaged. So the node fetches missing writes from the other owners.
   const isDamaged = damage.some(({ kind }) => kind !== "rebuilt");
-  const wasIncomplete = saved.missing !== "nothing";
+  const wasIncomplete = before.missing !== "nothing";
   const isLossy = core.mayHaveLost({ isDamaged, wasIncomplete, hadStore, isTheSame });
   const isCorrupt = damage.some(({ kind }) => kind === "corrupt") || hadStore && !isTheSame;
-  const known = new Set(isCorrupt || saved.outdated === "all" ? partitions : saved.outdated);
+  const known = new Set(isCorrupt || before.outdated === "all" ? partitions : before.outdated);
   return {
-    missing: !isLossy ? "nothing" : isCorrupt || saved.missing === "any" ? "any" : "last",
+    missing: !isLossy ? "nothing" : isCorrupt || before.missing === "any" ? "any" : "last",
     outdated: partitions.filter((partition) => known.has(partition)),
   };
-}
-
-/** Decides how far a running node may rely on its data directory. This also depends on the reports of other members. */
-export class Trust {
-  readonly #wasAlone: boolean;
-  /** The members that have confirmed in a handshake that this node's data directory is not an older copy. */
-  readonly #confirmedBy = new Set<NodeId>();
-  /** The boot ids of this node's earlier runs that other members reported, and that are being added to the journal. */
-  readonly #learning = new Set<string>();
-  /** Whether the data directory is an older copy: a member remembers a run of this node that the journal lacks. */
-  #isOlderCopy = false;
-
-  constructor(readonly journal: NodeJournal, readonly ring: () => Ring, readonly log: Log) {
-    this.#wasAlone = ring().members.length === 1;
-    this.#settle();
-  }
-
-  get mayVote(): boolean {
-    return !this.#isOlderCopy && !this.journal.isCopy && savedTrust(this.journal).mayVote;
-  }
-
-  /**
-   * Whether other members have confirmed that this data directory is not an older copy. One member is enough, unless
-   * the directory was moved or restored: then all members must confirm it.
-   */
-  get isConfirmed(): boolean {
-    if (!this.journal.isCopy) return this.#wasAlone || this.#confirmedBy.size > 0;
-    const { identity } = this.journal;
-    return this.ring().members.every(({ id }) => id === identity || this.#confirmedBy.has(id));
-  }
-
-  get isUnconfirmedCopy(): boolean {
-    return this.journal.isCopy && !this.isConfirmed;
-  }
-
-  onAccepted(member: NodeId): void {
-    this.#confirmedBy.add(member);
-    this.#settle();
-  }
-
-  /** Whether the journal lists this earlier run of the node, or is about to. A run is identified by its boot id. */
-  knows({ startNumber, bootId }: ProcessStart): boolean {
-    if (this.#learning.has(bootId)) return true;
-    return this.journal.pastBootIds.includes(bootId) && this.journal.startNumber > startNumber;
-  }
-
-  /** Called when a member remembers a start of this node that the journal lacks: the data directory is an old copy. */
-  async onForgotten(start: ProcessStart): Promise<void> {
-    if (!this.journal.hasOutlived(start.startNumber)) this.#isOlderCopy = true;
-    this.#learning.add(start.bootId);
-    await this.journal.outlive(start).finally(() => this.#learning.delete(start.bootId));
-  }
-
-  /** Lets the node vote again. `actors/operator/restore_votes.ts` explains when this is safe. */
-  async restoreVote(): Promise<void> {
-    await this.save({ mayVote: true });
-    this.#isOlderCopy = false;
-  }
-
-  save(change: Partial<SavedTrust>): Promise<void> {
-    return this.journal.setAll(trustFacts(change));
-  }
-
-  /** If all members have confirmed that a moved or restored directory is up to date, saves this in the journal. */
-  #settle(): void {
-    if (!this.journal.isCopy || !this.isConfirmed) return;
-    // If saving fails, it is retried after the next successful handshake with a member.
-    this.journal.settle().catch((error) => {
-      this.log.warn("cannot mark a moved directory as current", { error });
-    });
-  }
 }

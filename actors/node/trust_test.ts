@@ -1,62 +1,196 @@
-import { assertEquals } from "../runtime/testing/assert.ts";
-import type { Ring } from "../ring_manager/ring.ts";
+import fc from "fast-check";
+import { assert, assertEquals, assertRejects } from "../runtime/testing/assert.ts";
 import type { Damage } from "../../storage/engine.ts";
-import { simulatedWorld } from "../../storage/testing/worlds.ts";
-import { openNodeJournal } from "./node_journal.ts";
-import { NO_TRUST, type SavedTrust, savedTrust, Trust, trustFacts, trustInStore } from "./trust.ts";
+import type { Fact } from "./node_journal.ts";
+import { CONFIRMED, testTrust } from "./testing/trust.ts";
+import {
+  after,
+  atStart,
+  type Evidence,
+  FULL_TRUST,
+  NO_TRUST,
+  type SavedTrust,
+  type TrustEvent,
+  trustInStore,
+  trustOf,
+} from "./trust.ts";
+import { TrustKeeper } from "./trust_keeper.ts";
+import { savedTrust, trustRecord } from "./trust_record.ts";
 
-const ALL_WELL: SavedTrust = { mayVote: true, missing: "nothing", knowsCollected: true, outdated: [] };
+const FOUND = { others: ["a", "b"], isJoining: false, isCopy: false, hasRounds: true };
+const COMPARED = { kind: "comparedRounds" } as const;
+const accepted = (member: string) => ({ kind: "accepted", member }) as const;
+const trustAfter = (known: Evidence, ...events: TrustEvent[]) => trustOf(events.reduce(after, known));
 
-/** Returns what is read from a journal in which these changes were saved. */
-function read(...changes: Partial<SavedTrust>[]): SavedTrust {
-  const facts = new Map(changes.flatMap(trustFacts));
+function read(record: readonly Fact[]): SavedTrust {
+  const facts = new Map(record);
   return savedTrust({ get: (name) => facts.get(name) ?? null });
 }
 
-Deno.test("trust: when one field is saved, the other fields keep their saved values", () => {
-  assertEquals(read(), ALL_WELL);
-  assertEquals(read(NO_TRUST), NO_TRUST);
-  assertEquals(read(NO_TRUST, ALL_WELL), ALL_WELL);
-  assertEquals(read(NO_TRUST, { mayVote: true }), { ...NO_TRUST, mayVote: true });
-  assertEquals(read({ missing: "last" }, { outdated: [3, 700] }), {
-    ...ALL_WELL,
-    missing: "last",
-    outdated: [3, 700],
+Deno.test("trust: a node serves data only after a handshake and after gossip, unless it is alone", () => {
+  const started = atStart(FULL_TRUST, FOUND);
+  const histories = [[], [accepted("a")], [COMPARED], [COMPARED, accepted("b")]];
+  assertEquals(histories.map((events) => trustAfter(started, ...events).isConfirmed), [
+    false,
+    false,
+    false,
+    true,
+  ]);
+  assertEquals(histories.map((events) => trustAfter(started, ...events).mayTake), [
+    false,
+    false,
+    false,
+    true,
+  ]);
+  const ring = (...others: string[]) =>
+    ({ kind: "ring", others, isJoining: false, isOtherCluster: false }) as const;
+  assert(trustAfter(started, ring()).isConfirmed, "all other members were removed");
+  assert(
+    trustAfter(atStart(FULL_TRUST, { ...FOUND, others: [] }), ring("a")).isConfirmed,
+    "it started alone",
+  );
+});
+
+Deno.test("trust: a moved directory needs all members, and votes only when the journal has saved their answer", () => {
+  const moved = after(atStart(FULL_TRUST, { ...FOUND, isCopy: true }), COMPARED);
+  const claims = (...events: TrustEvent[]) => {
+    const { isConfirmed, mayVote } = trustAfter(moved, ...events);
+    return [isConfirmed, mayVote];
+  };
+  assertEquals(claims(accepted("a"), accepted("a")), [false, false]);
+  assertEquals(claims(accepted("a"), accepted("b")), [true, false]);
+  assertEquals(claims(accepted("a"), accepted("b"), { kind: "settled" }), [true, true]);
+});
+
+Deno.test("trust: an older copy claims nothing, and gets each claim back by its own event", () => {
+  const nothing = {
+    mayVote: false,
+    missing: "any",
+    outdated: "all",
+    isConfirmed: false,
+    knowsCollected: false,
+    isLearningRounds: true,
+    mayTake: false,
+  } as const;
+  for (const kind of ["forgotStart", "missedRound"] as const) {
+    const older = after(CONFIRMED, { kind });
+    assertEquals(trustOf(older), nothing);
+    assertEquals(trustAfter(older, { kind: "voteRestored" }), { ...nothing, mayVote: true });
+    const checked = after(older, { kind: "storeChecked", missing: "any", outdated: [4] });
+    assertEquals(trustOf(checked), { ...nothing, outdated: [4], isConfirmed: true });
+    const rest: TrustEvent[] = [{ kind: "learnedRounds" }, { kind: "outdated", partitions: [] }, {
+      kind: "refilled",
+    }];
+    assertEquals(trustAfter(checked, ...rest), { ...trustOf(CONFIRMED), mayVote: false });
+  }
+});
+
+Deno.test("trust: good news from a store that has not yet heard of the older copy is ignored", () => {
+  const older = after(CONFIRMED, { kind: "forgotStart" });
+  assertEquals(trustAfter(older, { kind: "refilled" }, { kind: "outdated", partitions: [] }), trustOf(older));
+});
+
+Deno.test("trust: a joining node that has missed a round keeps its vote, but not if it has forgotten a start", () => {
+  const joining = after(CONFIRMED, { kind: "ring", others: ["a"], isJoining: true, isOtherCluster: false });
+  assert(trustAfter(joining, { kind: "missedRound" }).mayVote);
+  assert(!trustAfter(joining, { kind: "forgotStart" }, { kind: "missedRound" }).mayVote);
+});
+
+Deno.test("trust: a node without the rounds of its cluster accepts objects, unless it may have lost the rounds", () => {
+  const claims = (known: Evidence) => {
+    const { knowsCollected, mayTake } = trustAfter(known, accepted("a"), COMPARED);
+    return [knowsCollected, mayTake];
+  };
+  const doubted = { ...FULL_TRUST, rounds: "doubted" } as const;
+  const entered = { kind: "ring", others: ["a"], isJoining: true, isOtherCluster: true } as const;
+  assertEquals(claims(atStart(FULL_TRUST, FOUND)), [true, true]);
+  assertEquals(claims(atStart(FULL_TRUST, { ...FOUND, hasRounds: false })), [false, true]);
+  assertEquals(claims(after(CONFIRMED, entered)), [false, true]);
+  assertEquals(claims(atStart(doubted, { ...FOUND, hasRounds: false })), [false, false]);
+  assertEquals(
+    claims(atStart(doubted, { ...FOUND, others: [] })),
+    [true, true],
+    "the only member asks nobody",
+  );
+});
+
+Deno.test("trust: the record in the journal is read as it was written", () => {
+  const saved = fc.record<SavedTrust>({
+    remembersVotes: fc.boolean(),
+    missing: fc.constantFrom("nothing", "last", "any"),
+    outdated: fc.oneof(fc.constant("all" as const), fc.array(fc.nat(65_535))),
+    rounds: fc.constantFrom("sure", "new", "doubted"),
   });
+  fc.assert(fc.property(saved, (trust) => assertEquals(read(trustRecord(trust)), { ...trust })));
+});
+
+Deno.test("trust: the record has the bytes of FORMAT.md, and unknown bytes mean no trust", () => {
+  const names = ["abstains", "not-whole", "unsure", "suspects"];
+  const filled = (...bytes: number[]) => names.map((name): Fact => [name, Uint8Array.from(bytes)]);
+  assertEquals([trustRecord(FULL_TRUST), trustRecord(NO_TRUST)], [filled(), filled(1)]);
+  assertEquals([read([]), read(filled(9))], [FULL_TRUST, NO_TRUST]);
+  assertEquals(read(filled(2)), { ...NO_TRUST, missing: "last", rounds: "new" });
+});
+
+Deno.test("trust keeper: it saves the whole trust in one record, and only when the trust has changed", async () => {
+  const records: (readonly Fact[])[] = [];
+  const trust = testTrust({ remembersVotes: false }, (record) => Promise.resolve(void records.push(record)));
+  for (const event of [{ kind: "lostWrites" }, { kind: "lostWrites" }, COMPARED, accepted("b")] as const) {
+    await trust.note(event);
+  }
+  assertEquals(records.map(read), [{ ...FULL_TRUST, remembersVotes: false, missing: "any" }]);
+});
+
+Deno.test("trust keeper: after a failed save, the next event saves the trust and the values that it relies on", async () => {
+  const records: (readonly Fact[])[] = [];
+  let isFull = true;
+  const trust = testTrust(
+    {},
+    (record) => isFull ? Promise.reject(new Error("full")) : Promise.resolve(void records.push(record)),
+  );
+  const rounds: Fact = ["rounds", Uint8Array.of(7)];
+  await assertRejects(() => trust.note({ kind: "missedRound" }));
+  await assertRejects(() => trust.save([rounds]));
+  assert(!trust.now.mayVote, "the doubt holds although it was not saved");
+  isFull = false;
+  await trust.note(COMPARED);
+  await trust.note({ kind: "learnedRounds" });
+  assertEquals(records, [[rounds, ...trustRecord(NO_TRUST)], trustRecord({ ...NO_TRUST, rounds: "sure" })]);
+});
+
+Deno.test("trust keeper: if it cannot save that a moved directory is the newest copy, it tries again", async () => {
+  let tries = 0;
+  const settle = () => ++tries === 1 ? Promise.reject(new Error("full")) : Promise.resolve();
+  const trust = new TrustKeeper({ ...CONFIRMED, isCopy: true, acceptedBy: [] }, {
+    setAll: () => Promise.resolve(),
+    settle,
+  });
+  const states = [];
+  for (const event of [COMPARED, accepted("other"), COMPARED, COMPARED]) {
+    await trust.note(event);
+    states.push([tries, trust.now.mayVote]);
+  }
+  assertEquals(states, [[0, false], [1, false], [2, true], [2, true]]);
 });
 
 Deno.test("trust: if a store is damaged or was replaced, its data counts as incomplete or outdated", () => {
   const damage = (kind: Damage["kind"]): Damage => ({ kind, path: "", offset: 0, detail: "" });
   const store = { damage: [], partitions: [1, 2, 3], hadStore: true, isTheSame: true };
-  const trustAfter = (
+  const trustIn = (
     found: Partial<typeof store> | { damage: Damage[] },
     saved: Partial<SavedTrust> = {},
   ) => {
-    const { missing, outdated } = trustInStore({ ...ALL_WELL, ...saved }, { ...store, ...found });
+    const { missing, outdated } = trustInStore({ ...FULL_TRUST, ...saved }, { ...store, ...found });
     return [missing, outdated];
   };
-  assertEquals(trustAfter({}), ["nothing", []]);
-  assertEquals(trustAfter({ damage: [damage("rebuilt")] }), ["nothing", []]);
-  assertEquals(trustAfter({ damage: [damage("torn-tail")] }), ["last", []]);
-  assertEquals(trustAfter({ damage: [damage("corrupt")] }), ["any", [1, 2, 3]]);
-  assertEquals(trustAfter({ hadStore: false, isTheSame: false }), ["nothing", []], "the first start");
-  assertEquals(trustAfter({ isTheSame: false, partitions: [] }), ["any", []], "the store was wiped");
-  assertEquals(trustAfter({}, { missing: "last" }), ["last", []]);
-  assertEquals(trustAfter({ damage: [damage("torn-tail")] }, { missing: "any" }), ["any", []]);
-  assertEquals(trustAfter({}, { outdated: [2, 9] }), ["nothing", [2]], "the store no longer has partition 9");
-  assertEquals(trustAfter({}, { outdated: "all" }), ["nothing", [1, 2, 3]]);
-});
-
-Deno.test("a node stops voting on ring changes if another member remembers a start of this node that the node's journal lacks", async () => {
-  const world = simulatedWorld(1);
-  const options = world.place();
-  const journal = await world.settle(openNodeJournal(options));
-  const ring = { members: [{ id: journal.identity }] } as unknown as Ring;
-  const trust = new Trust(journal, () => ring, options.log);
-  const start = { startNumber: 7, bootId: "f".repeat(16) };
-  assertEquals([trust.knows(start), trust.mayVote, trust.isConfirmed], [false, true, true]);
-  const saved = trust.onForgotten(start);
-  assertEquals([trust.knows(start), trust.mayVote], [true, false]);
-  await world.settle(saved);
-  assertEquals([trust.knows(start), trust.knows({ ...start, startNumber: 9 })], [true, false]);
+  assertEquals(trustIn({}), ["nothing", []]);
+  assertEquals(trustIn({ damage: [damage("rebuilt")] }), ["nothing", []]);
+  assertEquals(trustIn({ damage: [damage("torn-tail")] }), ["last", []]);
+  assertEquals(trustIn({ damage: [damage("corrupt")] }), ["any", [1, 2, 3]]);
+  assertEquals(trustIn({ hadStore: false, isTheSame: false }), ["nothing", []], "the first start");
+  assertEquals(trustIn({ isTheSame: false, partitions: [] }), ["any", []], "the store was wiped");
+  assertEquals(trustIn({}, { missing: "last" }), ["last", []]);
+  assertEquals(trustIn({ damage: [damage("torn-tail")] }, { missing: "any" }), ["any", []]);
+  assertEquals(trustIn({}, { outdated: [2, 9] }), ["nothing", [2]], "the store no longer has partition 9");
+  assertEquals(trustIn({}, { outdated: "all" }), ["nothing", [1, 2, 3]]);
 });

@@ -190,7 +190,7 @@ class Collector {
       if (agreed.length > 0) this.#listed.set(partition, agreed);
       listed += agreed.length;
     }
-    const { announced, isSure } = collection;
+    const { announced, isSure } = collection.report();
     return { ring: ring.epoch, isWell: canTakePart && isSure, announced, life: runId, listed };
   }
 

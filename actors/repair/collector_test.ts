@@ -4,6 +4,7 @@
  * @module
  */
 
+import { testTrust } from "../node/testing/trust.ts";
 import type { HintStoreProtocol } from "../handoff/handoff_protocol.ts";
 import { Collection, NO_ROUNDS } from "../replica_store/collection_rounds.ts";
 import type { NodeId } from "../objects/ids.ts";
@@ -42,12 +43,13 @@ class Member {
   hasOldHints = false;
   /** Whether the member's store crashes when it is asked about its state. */
   isCrashing = false;
+  readonly trust = testTrust();
   readonly collection: Collection;
   system!: ActorSystem;
 
   constructor(node: NodeId) {
     const save = () => Promise.resolve();
-    this.collection = new Collection({ node, known: NO_ROUNDS, certainty: "sure", members: () => IDS, save });
+    this.collection = new Collection({ node, known: NO_ROUNDS, trust: this.trust, members: () => IDS, save });
   }
 
   /** Asks the member's collector. */
@@ -219,7 +221,7 @@ Deno.test("tombstone collector: a member does not list its tombstones if its rin
   second.isWell = false;
   assertEquals(await said(epoch), [false, 0]);
   second.isWell = true;
-  second.collection.doubt();
+  await second.trust.note({ kind: "forgotStart" });
   assertEquals((await said(epoch))[0], false, "it does not know what it has promised");
   await stop();
 });

@@ -6,14 +6,15 @@
  * - `closed`: the node's hint store has no objects with a lower stamp, and refuses them.
  * - `sealed`: the node's replica store refuses objects with a lower stamp.
  *
- * A node is `sure` if it knows that these numbers are up to date. If it is not sure, it copies them from a member that
- * is sure, or else asks all members. While it waits for the numbers:
+ * A node is `sure` if it knows that these numbers are up to date; `actors/node/trust.ts` decides this. If it is not
+ * sure, it copies them from a member that is sure, or else asks all members. While it waits for the numbers:
  *
  * - A node that has just joined accepts objects. But it does not create new versions as a stand-in for other owners:
  *   its `announced` may be too low, so the owners might refuse these versions later.
  * - A node that may have been started from an old copy of its directory accepts no objects.
  */
 
+import type { TrustKeeper } from "../node/trust_keeper.ts";
 import type { NodeId } from "../objects/ids.ts";
 
 /**
@@ -33,20 +34,12 @@ export interface RoundsReport extends Rounds {
   readonly isSure: boolean;
 }
 
-/**
- * Whether a node is sure to know the latest tombstone collection round. It is not sure if it has just joined (`new`),
- * or if it may have been started from an old backup (`doubted`).
- */
-export type Certainty = "sure" | "new" | "doubted";
-
 export interface CollectionOptions {
   readonly node: NodeId;
   readonly known: Rounds;
-  readonly certainty: Certainty;
+  readonly trust: TrustKeeper;
   readonly members: () => readonly NodeId[];
-  readonly save: (report: RoundsReport) => Promise<void>;
-  /** Called when this node was sure of its numbers, but has missed a round. It may hold values that were deleted. */
-  readonly onMissed?: () => void;
+  readonly save: (rounds: Rounds) => Promise<void>;
 }
 
 /** The progress of a cluster that has never collected a tombstone. */
@@ -62,13 +55,11 @@ export function isStale(stamp: number, sealed: number): boolean {
 
 export class Collection {
   #rounds: Rounds;
-  #certainty: Certainty;
   /** Maps each other member to its last report. Used only while this node may have missed rounds of collection. */
   readonly #heard = new Map<NodeId, RoundsReport>();
 
   constructor(readonly options: CollectionOptions) {
     this.#rounds = options.known;
-    this.#certainty = options.certainty;
   }
 
   get announced(): number {
@@ -83,33 +74,27 @@ export class Collection {
     return this.#rounds.sealed;
   }
 
-  /** Whether this node's round numbers of tombstone collection are surely up to date. True if it is the only member. */
-  get isSure(): boolean {
-    return this.#certainty === "sure" || this.options.members().every((id) => id === this.options.node);
-  }
-
-  /** Whether this node may accept objects from other nodes. False while it may be running on an old backup. */
-  get mayTake(): boolean {
-    return this.#certainty === "new" || this.isSure;
+  get #isSure(): boolean {
+    return this.options.trust.now.knowsCollected;
   }
 
   report(): RoundsReport {
-    return { ...this.#rounds, isSure: this.isSure };
+    return { ...this.#rounds, isSure: this.#isSure };
   }
 
   /** Starts a round of tombstone collection. False if it is not new, or if this node may have missed rounds. */
   announce(round: number): Promise<boolean> {
-    return this.#advance(this.isSure && round > this.announced, { announced: round });
+    return this.#advance(this.#isSure && round > this.announced, { announced: round });
   }
 
   /** Closes a round of tombstone collection: from now on, the hint store refuses hints from earlier rounds. */
   close(round: number): Promise<boolean> {
-    return this.#advance(this.isSure && round === this.announced, { closed: round });
+    return this.#advance(this.#isSure && round === this.announced, { closed: round });
   }
 
   /** Seals a round of tombstone collection: from now on, the replica store refuses objects from earlier rounds. */
   seal(round: number): Promise<boolean> {
-    return this.#advance(this.isSure && round === this.closed, { sealed: round });
+    return this.#advance(this.#isSure && round === this.closed, { sealed: round });
   }
 
   /**
@@ -121,11 +106,11 @@ export class Collection {
    * members cannot notice that, because the snapshot lacks no start. It may hold values whose tombstones are gone.
    */
   hear(from: NodeId, report: RoundsReport): void {
-    if (this.#certainty !== "sure") this.#learn(from, report);
+    const { trust } = this.options;
+    if (trust.now.isLearningRounds) this.#learn(from, report);
     else if (report.sealed > this.announced) {
       // Keep the old stamp until the next report, so that the store can mark its copies first.
-      this.doubt();
-      return this.options.onMissed?.();
+      return void trust.note({ kind: "missedRound" });
     }
     const { closed, sealed } = report;
     if (closed <= this.announced && sealed <= this.sealed) return;
@@ -134,20 +119,17 @@ export class Collection {
 
   /** Copies the progress of tombstone collection from the member that has admitted this node to the cluster. */
   learnFrom(report: RoundsReport): void {
-    if (this.#certainty === "sure" || !report.isSure) return;
-    this.#becomeSure([report]);
+    if (this.options.trust.now.isLearningRounds && report.isSure) this.#becomeSure([report]);
   }
 
   /** Forgets all rounds of tombstone collection, because the node has entered another cluster. */
   enter(): void {
     this.#rounds = NO_ROUNDS;
-    this.#certainty = "new";
-    this.#heard.clear();
+    this.forgetReports();
   }
 
-  /** Called when this node may have missed rounds of tombstone collection. */
-  doubt(): void {
-    this.#certainty = "doubted";
+  /** Forgets what the members have reported so far. The node must then hear from them again. */
+  forgetReports(): void {
     this.#heard.clear();
   }
 
@@ -163,16 +145,16 @@ export class Collection {
   }
 
   #becomeSure(reports: readonly RoundsReport[]): void {
-    this.#certainty = "sure";
-    this.#heard.clear();
+    this.forgetReports();
     const sealed = Math.max(0, ...reports.map((one) => one.sealed));
     this.#adopt({ announced: Math.max(0, ...reports.map((one) => one.announced)), closed: sealed, sealed });
+    void this.options.trust.note({ kind: "learnedRounds" });
   }
 
   /** Raises this node's tombstone collection round numbers at once, and saves them in the background. */
   #adopt(rounds: Rounds): void {
     this.#raise(rounds);
-    this.options.save(this.report()).catch(() => {}); // if this fails, members report them again after a restart
+    this.options.save(this.#rounds).catch(() => {}); // if this fails, members report them again after a restart
   }
 
   #raise({ announced = 0, closed = 0, sealed = 0 }: Partial<Rounds>): void {
@@ -186,7 +168,7 @@ export class Collection {
   async #advance(isNext: boolean, rounds: Partial<Rounds>): Promise<boolean> {
     if (!isNext) return false;
     try {
-      await this.options.save({ ...this.report(), ...rounds });
+      await this.options.save({ ...this.#rounds, ...rounds });
     } catch {
       return false;
     }

@@ -1,13 +1,9 @@
+import type { SavedTrust } from "../node/trust.ts";
+import { testTrust } from "../node/testing/trust.ts";
 import { encodeUtf8 } from "../runtime/bytes.ts";
 import { assert, assertEquals } from "../runtime/testing/assert.ts";
 import { crc32c } from "../runtime/crc32c.ts";
-import {
-  type Certainty,
-  Collection,
-  NO_ROUNDS,
-  type Rounds,
-  type RoundsReport,
-} from "./collection_rounds.ts";
+import { Collection, NO_ROUNDS, type Rounds } from "./collection_rounds.ts";
 import { createVersion } from "../objects/object.ts";
 import { merge } from "../objects/merge.ts";
 import { encodeObject } from "../objects/codec.ts";
@@ -20,14 +16,14 @@ const OTHERS = ["b0".repeat(16), "c0".repeat(16)];
 const ASK = { timeoutMs: 1_000 };
 
 function collectionOf(
-  certainty: Certainty,
+  rounds: SavedTrust["rounds"],
   known: Rounds = NO_ROUNDS,
-  saved: RoundsReport[] = [],
+  saved: Rounds[] = [],
 ): Collection {
   return new Collection({
     node: IDS[0]!,
     known,
-    certainty,
+    trust: testTrust({ rounds }),
     members: () => IDS,
     save: (report) => {
       saved.push(report);
@@ -35,6 +31,8 @@ function collectionOf(
     },
   });
 }
+
+const mayTake = ({ options }: Collection) => options.trust.now.mayTake;
 
 /** A tombstone that replaces the version of `objectOf`. */
 function tombstoneOf(text: string) {
@@ -54,7 +52,7 @@ function write(text: string | null, id: string, dot: { actor: string; counter: n
 }
 
 Deno.test("tombstone collection: a node saves the number of a round before it starts the round, and never starts the same round twice", async () => {
-  const saved: RoundsReport[] = [];
+  const saved: Rounds[] = [];
   const one = collectionOf("sure", NO_ROUNDS, saved);
   const announcing = one.announce(4);
   assertEquals([one.announced, saved[0]?.announced], [0, 4]);
@@ -67,7 +65,7 @@ Deno.test("tombstone collection: a node saves the number of a round before it st
 
 Deno.test("tombstone collection: a round of collection that cannot be saved on the disk does not take effect", async () => {
   const save = () => Promise.reject(new Error("the disk is full"));
-  const options = { node: IDS[0]!, known: NO_ROUNDS, certainty: "sure", members: () => IDS, save } as const;
+  const options = { node: IDS[0]!, known: NO_ROUNDS, trust: testTrust(), members: () => IDS, save } as const;
   const one = new Collection(options);
   assertEquals([await one.announce(1), one.announced], [false, 0]);
 });
@@ -75,33 +73,18 @@ Deno.test("tombstone collection: a round of collection that cannot be saved on t
 Deno.test("tombstone collection: a node that may have forgotten past collections refuses objects until other members have told it about them", () => {
   const report = { announced: 9, closed: 7, sealed: 6 };
   const one = collectionOf("doubted", { announced: 3, closed: 3, sealed: 3 });
-  assertEquals([one.isSure, one.mayTake], [false, false]);
+  assertEquals([one.report().isSure, mayTake(one)], [false, false]);
   one.hear(IDS[1]!, { ...report, isSure: true });
   assertEquals(one.report(), { announced: 9, closed: 6, sealed: 6, isSure: true });
   const two = collectionOf("doubted");
   two.hear(IDS[1]!, { ...report, isSure: false });
-  assert(!two.mayTake);
+  assert(!mayTake(two));
   two.hear(IDS[2]!, { ...NO_ROUNDS, isSure: false });
-  assert(two.mayTake && two.sealed === 6);
-});
-
-Deno.test("tombstone collection: a node that is the only member need not ask others which tombstones were collected", () => {
-  const isSureAmong = (members: readonly string[]) => {
-    const save = () => Promise.resolve();
-    const options = {
-      node: IDS[0]!,
-      known: NO_ROUNDS,
-      certainty: "doubted",
-      members: () => members,
-      save,
-    } as const;
-    return new Collection(options).isSure;
-  };
-  assertEquals([IDS.slice(0, 1), IDS.slice(1), IDS].map(isSureAmong), [true, false, false]);
+  assert(mayTake(two) && two.sealed === 6);
 });
 
 Deno.test("tombstone collection: a node adopts the number of a collection run that other members have finished, but not of a run that is only announced", () => {
-  const saved: RoundsReport[] = [];
+  const saved: Rounds[] = [];
   const one = collectionOf("sure", { announced: 3, closed: 3, sealed: 3 }, saved);
   one.hear(IDS[1]!, { announced: 5, closed: 3, sealed: 3, isSure: true });
   assertEquals(one.announced, 3, "an announced round is not adopted");
@@ -113,7 +96,7 @@ Deno.test("tombstone collection: a node adopts the number of a collection run th
   );
   one.hear(IDS[1]!, { announced: 5, closed: 5, sealed: 5, isSure: true });
   assertEquals(one.report(), { announced: 5, closed: 5, sealed: 5, isSure: true });
-  assertEquals(saved.at(-1), one.report(), "the numbers are saved");
+  assertEquals(saved.at(-1), { announced: 5, closed: 5, sealed: 5 }, "the numbers are saved");
   const writes = saved.length;
   one.hear(IDS[1]!, { announced: 5, closed: 5, sealed: 5, isSure: true });
   assertEquals(saved.length, writes, "known numbers are not saved again");
@@ -122,10 +105,10 @@ Deno.test("tombstone collection: a node adopts the number of a collection run th
 Deno.test("tombstone collection: a member that has missed a sealed round doubts its data", () => {
   const afterReport = (sealed: number) => {
     let alarms = 0;
-    const { options } = collectionOf("sure", { announced: 3, closed: 3, sealed: 2 });
-    const one = new Collection({ ...options, onMissed: () => alarms++ });
+    const one = collectionOf("sure", { announced: 3, closed: 3, sealed: 2 });
+    one.options.trust.onOlderCopy = () => alarms++;
     one.hear(IDS[1]!, { announced: sealed, closed: sealed, sealed, isSure: true });
-    return { alarms, mayTake: one.mayTake, stamp: one.announced };
+    return { alarms, mayTake: mayTake(one), stamp: one.announced };
   };
   assertEquals(afterReport(3), { alarms: 0, mayTake: true, stamp: 3 });
   assertEquals(afterReport(4), { alarms: 1, mayTake: false, stamp: 3 });
@@ -143,14 +126,14 @@ Deno.test("tombstone collection: a new node learns from the member that admits i
 });
 
 Deno.test("tombstone collection: after disk damage or a move to another cluster, a node forgets what members had reported about past collections", () => {
-  for (const forget of ["doubt", "enter"] as const) {
+  for (const forget of ["forgetReports", "enter"] as const) {
     const one = collectionOf("doubted");
     one.hear(IDS[1]!, { ...NO_ROUNDS, isSure: false });
     one[forget]();
     one.hear(IDS[2]!, { ...NO_ROUNDS, isSure: false });
-    assertEquals(one.isSure, false, forget);
+    assertEquals(one.report().isSure, false, forget);
     one.hear(IDS[1]!, { ...NO_ROUNDS, isSure: false });
-    assertEquals(one.isSure, true, forget);
+    assertEquals(one.report().isSure, true, forget);
   }
 });
 

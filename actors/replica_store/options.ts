@@ -1,6 +1,7 @@
 /** The options of the replica store, and the pure functions that make its decisions. */
 
 import type { Engine } from "../../storage/engine.ts";
+import type { TrustKeeper } from "../node/trust_keeper.ts";
 import type { ConflictPolicy } from "../objects/conflicts.ts";
 import { decodeSeen } from "../objects/context.ts";
 import { newActorId } from "../objects/dots.ts";
@@ -34,30 +35,14 @@ export const REPLICA_STORE_CORE = {
 
 export type ReplicaStoreCore = typeof REPLICA_STORE_CORE;
 
-/** The engine of a store, and how complete its data is. */
-export interface OpenedStore {
-  readonly engine: Engine;
-  /** Whether acknowledged writes may be missing, for example because a file was damaged. */
-  readonly lossy: boolean;
-  /** Whether acknowledged writes of any age may be missing, as opposed to only the last writes before a crash. */
-  readonly isSerious: boolean;
-  /** Partitions whose copies may be outdated (`outdated.ts`). */
-  readonly outdated: readonly number[];
-}
-
 export interface ReplicaStoreOptions {
   readonly node: NodeId;
-  open(): Promise<OpenedStore>;
-  /** Saves the list of partitions whose copies may be outdated, for the next start. */
-  readonly onOutdated: (partitions: readonly number[]) => Promise<void>;
+  /** Opens the storage engine, and reports to `trust` what the engine may have lost. */
+  open(): Promise<Engine>;
+  /** Says how far the data directory can be trusted. The store reports to it what it has lost and regained. */
+  readonly trust: TrustKeeper;
   /** The state of tombstone collection. It decides which objects are too old to be accepted. */
   readonly collection: Collection;
-  /** Called when all partitions are complete again. Deletes the saved note that acknowledged writes may be missing. */
-  readonly onComplete: () => void;
-  /** Records on disk that the store may lack data, so that a restart does not forget it. Rejects if this fails. */
-  readonly onIncomplete: () => Promise<void>;
-  /** Whether the other members have confirmed that this node's data directory is not an old backup. */
-  readonly isConfirmed: () => boolean;
   /** Returns the newest ring, and whether client writes must wait until a vote on the next ring is over. */
   readonly current: () => CurrentRing;
   readonly conflicts: ConflictPolicy;

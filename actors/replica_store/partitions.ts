@@ -18,7 +18,7 @@ import type { ActorContext } from "../runtime/mod.ts";
 import { IncompletePartitions } from "./incomplete.ts";
 import type { KeyIndex } from "./upkeep_index.ts";
 import type { ObjectStore } from "./object_store.ts";
-import type { OpenedStore, ReplicaStoreOptions } from "./options.ts";
+import type { ReplicaStoreOptions } from "./options.ts";
 import { OutdatedCopies } from "./outdated.ts";
 import { Ownership } from "./ownership.ts";
 import type {
@@ -51,43 +51,54 @@ export class Partitions {
     readonly context: ActorContext<ReplicaStoreProtocol>,
     readonly objects: ObjectStore,
     readonly index: KeyIndex,
-    { lossy, isSerious, outdated }: OpenedStore,
   ) {
-    this.#isSerious = isSerious;
+    const { trust } = options;
+    const { missing, outdated } = trust.now;
+    this.#isSerious = missing === "any";
     const { ring, isFenced } = options.current();
     this.isFenced = isFenced;
     this.ownership = new Ownership(options.node, ring);
-    this.outdated = new OutdatedCopies(outdated, options.onOutdated);
+    this.outdated = new OutdatedCopies(
+      outdated === "all" ? [] : outdated,
+      (partitions) => trust.note({ kind: "outdated", partitions }),
+    );
     this.incomplete = new IncompletePartitions({
       isOwner: (partition) => this.ownership.has(partition),
       sourcesOf: (of, partition) => sourcesOf(of, partition, options.node),
       since: (partition) => this.ownership.since(partition),
       newLossId: () => this.#newId(),
-      onIncomplete: options.onIncomplete,
+      onIncomplete: () => trust.note({ kind: "lostWrites" }),
       onComplete: () => {
         this.#isSerious = false;
-        options.onComplete();
+        void trust.note({ kind: "refilled" });
       },
     }, ring);
     this.takeRing(ring);
     this.#runId = this.#newId();
-    if (lossy) this.incomplete.loseAll();
+    // The directory may have turned out to be an older copy while the engine was opening.
+    if (outdated === "all") this.loseAll();
+    else if (missing !== "nothing") this.incomplete.loseAll();
   }
 
   /** Whether the store accepts no objects for a partition now, because deleted values might come back. */
   isBarred(partition: number): boolean {
-    return this.outdated.has(partition) || !this.options.collection.mayTake || !this.options.isConfirmed();
+    return this.outdated.has(partition) || !this.options.trust.now.mayTake;
+  }
+
+  /** Whether the store may send objects of a partition. It may not if they could be values that were deleted. */
+  maySend(partition: number): boolean {
+    return !this.outdated.has(partition) && this.options.trust.now.isConfirmed;
   }
 
   /** Whether an answer from this node's copy counts towards R, the number of replicas that a read needs. */
   isSure(partition: number): boolean {
     return !this.objects.groups.isPoisoned && !this.incomplete.has(partition) && !this.isFenced &&
-      this.options.isConfirmed();
+      this.options.trust.now.isConfirmed;
   }
 
   /** Whether another owner may compare its copy of a partition with the copy of this node. */
   mayCompare(place: Placement): boolean {
-    return !this.ownership.isMisplaced(place) && !this.outdated.has(place.partition);
+    return !this.ownership.isMisplaced(place) && this.maySend(place.partition);
   }
 
   /** Whether this node's copy of a partition is complete and up to date, so that its tombstones can be collected. */
@@ -210,6 +221,7 @@ export class Partitions {
     this.incomplete.loseAll();
     const { engine } = this.objects;
     void this.outdated.add(engine.partitions().filter((partition) => this.incomplete.lacks(partition)));
+    void this.options.trust.note({ kind: "storeChecked", missing: "any", outdated: this.outdated.list() });
     this.#refill();
   }
 

@@ -7,6 +7,7 @@
  * keys.
  */
 
+import type { Engine } from "../../storage/engine.ts";
 import type { CoordinatorProtocol } from "../coordinator/coordinator_protocol.ts";
 import { decodeObject, encodeObject } from "../objects/codec.ts";
 import type { EncodedObject } from "../objects/ids.ts";
@@ -19,7 +20,7 @@ import type { Handlers } from "../runtime/messages.ts";
 import type { ExpiryStep } from "./expiry.ts";
 import { KeyIndex } from "./upkeep_index.ts";
 import { ObjectStore } from "./object_store.ts";
-import type { OpenedStore, ReplicaStoreOptions } from "./options.ts";
+import type { ReplicaStoreOptions } from "./options.ts";
 import { Partitions } from "./partitions.ts";
 import type { ReplicaStoreProtocol, ReplicaStoreStatus } from "./store_protocol.ts";
 import type { ReadAnswer, ReplicaRead, ReplicaRequest, ReplicaWrite } from "./key_requests.ts";
@@ -57,12 +58,12 @@ class ReplicaStore {
   constructor(
     readonly options: ReplicaStoreOptions,
     readonly context: ActorContext<ReplicaStoreProtocol>,
-    opened: OpenedStore,
+    engine: Engine,
   ) {
     const { node, core } = options;
-    const objects = this.#objects = new ObjectStore(node, opened.engine, context, core);
+    const objects = this.#objects = new ObjectStore(node, engine, context, core);
     const index = this.#index = new KeyIndex(core, objects, context);
-    const partitions = this.#partitions = new Partitions(options, context, objects, index, opened);
+    const partitions = this.#partitions = new Partitions(options, context, objects, index);
     this.#merger = new Merger(objects, (...merged) => this.#merge(...merged));
     this.#remover = new Remover({ core, objects, dots: objects.dots, index, partitions });
     this.#creator = new VersionCreator({
@@ -76,8 +77,10 @@ class ReplicaStore {
       onDamaged: (partition) => partitions.onDamaged(partition),
     });
     // The writes under way must not count what this store acknowledged before it lost its data.
-    if (opened.lossy) context.ref<CoordinatorProtocol>("coordinator").tell("peerLost", { node });
-    const { damageAtOpen } = opened.engine;
+    if (options.trust.now.missing !== "nothing") {
+      context.ref<CoordinatorProtocol>("coordinator").tell("peerLost", { node });
+    }
+    const { damageAtOpen } = engine;
     if (damageAtOpen.length > 0) {
       context.log.warn("the store was damaged and repaired while opening", {
         places: damageAtOpen.length,
@@ -242,7 +245,7 @@ class ReplicaStore {
   }
 
   #answer(partition: number, object: EncodedObject | null): ReadAnswer {
-    if (this.#partitions.outdated.has(partition)) return { ok: false, code: "not-whole", object: null };
+    if (!this.#partitions.maySend(partition)) return { ok: false, code: "not-whole", object: null };
     const stamp = this.options.collection.announced;
     if (!this.#partitions.isSure(partition)) return { ok: false, code: "not-whole", object, stamp };
     return { ok: true, object, stamp };

@@ -214,7 +214,7 @@ Deno.test("replica store: after damage was found, the hash of the partition is u
 Deno.test("replica store: it refuses writes until other members have confirmed that its data directory is not an old copy", async () => {
   for (const isConfirmed of [true, false]) {
     const stage = await storeStage({ others: OTHERS, isConfirmed });
-    if (isConfirmed) stage.collection.doubt();
+    if (isConfirmed) await stage.trust.note({ kind: "forgotStart" });
     await stage.write(objectOf("v"), 1);
     assertEquals([stage.heard, stage.engine().partitions()], [["1 wrote unavailable"], []]);
     await stage.stop();

@@ -8,6 +8,7 @@ import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
 import { periodic } from "../runtime/periodic.ts";
 import type { Handlers } from "../runtime/messages.ts";
 import type { ReplicaStoreProtocol } from "../replica_store/store_protocol.ts";
+import type { TrustKeeper } from "../node/trust_keeper.ts";
 import type { NodeId } from "../objects/ids.ts";
 import {
   type Acceptor,
@@ -32,10 +33,8 @@ export const RING_MANAGER_CORE = { learnRing, onAccept, onPrepare };
 export interface RingManagerOptions {
   readonly node: NodeId;
   load(): Acceptor;
-  /** False if this member may have forgotten an earlier vote, because its journal was damaged or is an old backup. */
-  mayVote(): boolean;
-  /** Lets this member vote on rings again after a restore from a backup: see `actors/operator/restore_votes.ts`. */
-  restoreVote(): Promise<void>;
+  /** Says whether this member may vote. It may not if it could have forgotten an earlier vote. */
+  readonly trust: TrustKeeper;
   /** Resolves when the ring and the vote are durable. */
   save(vote: Uint8Array): Promise<void>;
   /** Called when the ring or this node's vote has changed. The call comes before other local actors are told. */
@@ -95,7 +94,7 @@ class RingManager {
       learn: (body) => this.#onLearn(body.ring),
       prepare: (request) => this.#onPrepare(request),
       accept: (request) => this.#onAccept(request),
-      voter: () => ({ ...ringDigest(this.#vote.ring), votes: this.options.mayVote() }),
+      voter: () => ({ ...ringDigest(this.#vote.ring), votes: this.options.trust.now.mayVote }),
       restoreVote: (digest) => this.#onRestoreVote(digest),
       install: (body) => this.#onInstall(body.ring),
       refence: () => this.#setFence(),
@@ -114,7 +113,7 @@ class RingManager {
   }
 
   async #onPrepare(request: PrepareRequest): Promise<PrepareReply> {
-    if (!this.options.mayVote()) return ABSTAINS;
+    if (!this.options.trust.now.mayVote) return ABSTAINS;
     const holdsData = request.fence ? await this.#raiseFence() : false;
     if (holdsData === null) return UNFENCED;
     const { core, node } = this.options;
@@ -125,7 +124,7 @@ class RingManager {
   }
 
   async #onAccept(request: AcceptRequest): Promise<AcceptReply> {
-    if (!this.options.mayVote()) return ABSTAINS;
+    if (!this.options.trust.now.mayVote) return ABSTAINS;
     const { acceptor, reply } = this.options.core.onAccept(this.#vote, this.options.node, request);
     return await this.#remember(acceptor) ? reply : FORGETFUL;
   }
@@ -134,13 +133,13 @@ class RingManager {
     const own = ringDigest(this.#vote.ring);
     if (digest.epoch !== own.epoch || digest.checksum !== own.checksum) return { ok: false };
     try {
-      await this.options.restoreVote();
+      await this.options.trust.note({ kind: "voteRestored" });
     } catch (error) {
       if (!(error instanceof EngineError)) throw error;
       return { ok: false };
     }
     this.context.log.warn("this node votes again, because an operator has restored its vote");
-    return { ok: this.options.mayVote() };
+    return { ok: this.options.trust.now.mayVote };
   }
 
   async #onInstall(bytes: Uint8Array): Promise<{ ok: true } | Refusal> {

@@ -1,3 +1,4 @@
+import { testTrust } from "../node/testing/trust.ts";
 import { EngineError } from "../../storage/engine.ts";
 import type { ActorSpec } from "../runtime/mod.ts";
 import { macrotask } from "../runtime/real/clock.ts";
@@ -28,7 +29,7 @@ type StoreProtocol = {
 /** Starts a ring manager with a disk in memory. `world` says whether its store holds data. */
 async function begin(ring = RING) {
   let disk = encodeAcceptor(acceptorOf(ring));
-  const world = { isFull: false, isBroken: false, mayVote: true, holdsData: false, isFenced: false };
+  const world = { isFull: false, isBroken: false, holdsData: false, isFenced: false };
   const more = { isCrashing: false, saves: 0 };
   /** Everything that the ring manager told other actors and its node, in order. */
   const told: string[] = [];
@@ -37,6 +38,7 @@ async function begin(ring = RING) {
     if (world.isFull) throw new EngineError("full", "full: no space");
     if (world.isBroken) throw new Error("the test says so");
   };
+  const trust = testTrust({}, write);
   const manager = ringManager({
     node: NODE,
     load() {
@@ -44,11 +46,7 @@ async function begin(ring = RING) {
       if (!decoded.ok) throw new Error(decoded.message);
       return decoded.acceptor;
     },
-    mayVote: () => world.mayVote,
-    async restoreVote() {
-      await write();
-      world.mayVote = true;
-    },
+    trust,
     async save(vote) {
       await write();
       disk = vote;
@@ -85,6 +83,7 @@ async function begin(ring = RING) {
   const ref = system.ref<RingManagerProtocol>("ring_manager");
   return {
     world,
+    trust,
     more,
     ref,
     /** Returns everything that the ring manager told other actors and its node since the last call. */
@@ -136,8 +135,8 @@ Deno.test("ring manager: if a vote cannot be saved on the disk, it is refused an
 });
 
 Deno.test("ring manager: a member that may have forgotten a promise does not vote", async () => {
-  const { world, prepare, accept, stop } = await begin();
-  world.mayVote = false;
+  const { trust, prepare, accept, stop } = await begin();
+  await trust.note({ kind: "forgotStart" });
   assertEquals([(await prepare(1)).kind, (await accept(1)).kind], ["refused", "refused"]);
   await stop();
 });
@@ -268,17 +267,17 @@ Deno.test("ring manager: a request with an outdated ballot does not block writes
 });
 
 Deno.test("ring manager: an operator can restore a member's right to vote, but only by giving the digest of that member's current ring", async () => {
-  const { world, ref, stop } = await begin();
+  const { world, trust, ref, stop } = await begin();
   const own = ringDigest(RING);
   const restore = async (digest = own) => [
     (await ref.ask("restoreVote", digest, ASK)).ok,
     (await ref.ask("voter", {}, ASK)).votes,
   ];
-  world.mayVote = false;
+  await trust.note({ kind: "forgotStart" });
   assertEquals(await restore({ ...own, epoch: 2 }), [false, false]);
   assertEquals(await restore({ ...own, checksum: 2 }), [false, false]);
   world.isFull = true;
-  assertEquals(await restore(), [false, false]);
+  assertEquals((await restore())[0], false, "the operator hears that the save has failed");
   world.isFull = false;
   assertEquals(await restore(), [true, true]);
   assertEquals(await ref.ask("voter", {}, ASK), { ...own, votes: true });

@@ -3,6 +3,7 @@
  * measures only the decisions and the actor messages of a request, on all three nodes together.
  */
 
+import { testTrust } from "../../actors/node/testing/trust.ts";
 import { coordinator } from "../../actors/coordinator/coordinator.ts";
 import { COORDINATOR_CORE } from "../../actors/coordinator/coordinator_core.ts";
 import type { CoordinatorProtocol, OriginProtocol } from "../../actors/coordinator/coordinator_protocol.ts";
@@ -128,18 +129,15 @@ async function startNode(node: string, answers: Answers): Promise<ActorSystem> {
     start: () => ({ current: () => ({ ring: RING, isFenced: false }) }),
   };
   const door: ActorSpec<OriginProtocol> = { name: "listener", start: () => ({ answer: answers.add }) };
+  const trust = testTrust();
   const collection = new Collection({
     node,
     known: NO_ROUNDS,
-    certainty: "sure",
+    trust,
     members: () => RING.members.map(({ id }) => id),
     save: () => Promise.resolve(),
   });
-  const open = async () => {
-    const options = { ...environment, directory: "unused", sync: "never" as const, persist: false };
-    const engine = await openMemoryEngine(options);
-    return { engine, lossy: false, isSerious: false, outdated: [] };
-  };
+  const open = () => openMemoryEngine({ ...environment, directory: "unused", sync: "never", persist: false });
   await system.start({
     name: "bench",
     strategy: "one-for-one",
@@ -151,12 +149,9 @@ async function startNode(node: string, answers: Answers): Promise<ActorSystem> {
         wallMs: () => null,
         node,
         open,
-        isConfirmed: () => true,
+        trust,
         collection,
-        onOutdated: () => Promise.resolve(),
         current: () => ({ ring: RING, isFenced: false }),
-        onComplete: () => {},
-        onIncomplete: () => Promise.resolve(),
         core: REPLICA_STORE_CORE,
       }),
       coordinator({

@@ -25,7 +25,8 @@ import { type Settings, settingsOf } from "../../actors/node/options.ts";
 import { Refused } from "../../actors/node/offline/directory.ts";
 import { planRestore, restore } from "../../actors/node/offline/restore.ts";
 import { verifyDirectory } from "../../actors/node/offline/inspect.ts";
-import { NO_TRUST, savedTrust } from "../../actors/node/trust.ts";
+import { FULL_TRUST, NO_TRUST } from "../../actors/node/trust.ts";
+import { savedTrust } from "../../actors/node/trust_record.ts";
 
 const NODE = "n1";
 const LIMIT_MS = 100_000;
@@ -121,17 +122,15 @@ perEngine("a restored node has all keys, but may vote only if all nodes were res
     assertEquals([manifest.node, manifest.keys, damage], [identity, KEYS, []]);
     const { journal, store } = await machine.open("again");
     assertEquals(journal.identity, identity);
-    const { missing, mayVote } = savedTrust(journal);
-    assertEquals([journal.isCopy, missing, mayVote], [true, "any", false]);
+    const { missing, remembersVotes } = savedTrust(journal);
+    assertEquals([journal.isCopy, missing, remembersVotes], [true, "any", false]);
     assertEquals(store.stats().keys, KEYS);
     await store.close();
     await journal.close();
     await restore(environment, { ...options, path: "third", wholeCluster: true }, ignore);
     const third = await machine.open("third");
     assertEquals(third.journal.isCopy, false);
-    assertEquals(savedTrust(third.journal), {
-      ...{ mayVote: true, missing: "nothing", knowsCollected: true, outdated: [] },
-    });
+    assertEquals(savedTrust(third.journal), FULL_TRUST);
   })());
 });
 
@@ -420,7 +419,7 @@ Deno.test("a restored node may not vote on ring changes if a member knows that t
     await restore(environment, { backup: "/backup", path: "again", wholeCluster: true }, ignore);
     const { journal, store } = await machine.open("again");
     await journal.outlive({ startNumber: 9, bootId: "0".repeat(16) });
-    assertEquals(savedTrust(journal).mayVote, false);
+    assertEquals(savedTrust(journal).remembersVotes, false);
     await store.close();
     await journal.close();
     await beginCluster("again", environment);

@@ -8,7 +8,7 @@ import type { OnProgress } from "../directories.ts";
 import { missingFrom } from "../backup_manifest.ts";
 import type { NodeJournal } from "../node_journal.ts";
 import { Reserve, reserveDisk } from "../reserve.ts";
-import { savedTrust } from "../trust.ts";
+import { savedTrust } from "../trust_record.ts";
 import { asRefusal, holding, storesIn, type Tools, withJournal, withStore } from "./directory.ts";
 
 export interface DirectorySummary {
@@ -33,7 +33,7 @@ export async function describeDirectory(tools: Tools, path: string): Promise<Dir
 
 function summaryOf(journal: NodeJournal) {
   const { ring } = loadVote(journal);
-  const { missing, mayVote } = savedTrust(journal);
+  const { missing, remembersVotes } = savedTrust(journal);
   return {
     node: journal.identity,
     starts: journal.startNumber - 1, // opening the journal above counted as one more start
@@ -43,7 +43,7 @@ function summaryOf(journal: NodeJournal) {
     /** Whether the node's data is complete. If not, the node fetches the missing data when it runs. */
     whole: missing === "nothing",
     /** Whether the node votes on new rings. It does not if its journal was damaged or is an older copy. */
-    votes: mayVote,
+    votes: remembersVotes,
     /** Whether the directory was moved or restored, and may not be the newest copy. */
     moved: journal.isCopy,
   };

@@ -5,6 +5,8 @@
  * @module
  */
 
+import type { TrustKeeper } from "../../node/trust_keeper.ts";
+import { testTrust } from "../../node/testing/trust.ts";
 import type { Change, Engine, EngineError } from "../../../storage/engine.ts";
 import { openMemoryEngine } from "../../../storage/memory/engine.ts";
 import { createRing, type Ring } from "../../ring_manager/ring.ts";
@@ -76,6 +78,7 @@ export interface StoreStage {
   readonly lines: readonly string[];
   /** The collection rounds that the store knows. */
   readonly collection: Collection;
+  readonly trust: TrustKeeper;
   /** The store under test. */
   readonly store: Ref<ReplicaStoreProtocol>;
   /** The engine of its latest start. */
@@ -123,10 +126,17 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
   let completions = 0;
   let engine!: Engine;
   const ring = { ...ringOf(options.others ?? []), ...options.ring };
+  const trust = testTrust({ hasComparedRounds: options.isConfirmed ?? true });
+  const note = trust.note.bind(trust);
+  trust.note = (event) => {
+    if (event.kind === "refilled") completions++;
+    const saved = note(event);
+    return event.kind === "lostWrites" && options.onIncomplete?.() || saved;
+  };
   const collection = new Collection({
     node: NODE,
     known: NO_ROUNDS,
-    certainty: "sure",
+    trust,
     members: () => ring.members.map(({ id }) => id),
     save: () => Promise.resolve(),
   });
@@ -134,12 +144,9 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
     conflicts: "siblings",
     wallMs: () => null,
     node: NODE,
-    isConfirmed: () => options.isConfirmed ?? true,
+    trust,
     collection,
-    onOutdated: () => Promise.resolve(),
     current: () => ({ ring, isFenced: false }),
-    onComplete: () => completions++,
-    onIncomplete: options.onIncomplete ?? (() => Promise.resolve()),
     core: { ...REPLICA_STORE_CORE, ...options.core },
     async open() {
       engine = await openMemoryEngine({
@@ -156,7 +163,12 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
         void write(changes);
         return durability();
       };
-      return { engine, lossy: options.lossy ?? false, isSerious: false, outdated: options.suspects ?? [] };
+      await note({
+        kind: "storeChecked",
+        missing: options.lossy ? "last" : "nothing",
+        outdated: options.suspects ?? [],
+      });
+      return engine;
     },
   });
   const started = await stage(oneForOne(refiller, manager, store, ears(heard, answers)), NODE);
@@ -168,6 +180,7 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
     told,
     lines: started.lines,
     collection,
+    trust,
     store: ref,
     engine: () => engine,
     completions: () => completions,

@@ -56,6 +56,29 @@ Deno.test("deleted values stay deleted if a node starts from a snapshot that was
     await assertDeleted(client);
   }));
 
+Deno.test("a node that starts from a snapshot shows no deleted value, not even in its first milliseconds", () =>
+  onStage({ nodes: 3, cores }, async (stage) => {
+    const { cluster, world, sleep } = stage;
+    const client = await cluster.connect({ to: [0] });
+    for (const key of KEYS) await client.put(key, "old", { w: 3 });
+    const copy = world.disk(machine(1)).snapshot();
+    await deleteAndCollect(stage, client);
+    cluster.kill(1);
+    world.disk(machine(1)).restore(copy);
+    await cluster.start(1);
+    const shown: string[] = [];
+    const requests = [];
+    for (const through of [await cluster.connect({ to: [1] }), client]) {
+      for (let ms = 0; ms < 600; ms += 2) {
+        const read = sleep(ms).then(() => through.get(KEYS[ms % KEYS.length]!, { r: 2 }));
+        requests.push(read.then((found) => shown.push(...found.texts())));
+      }
+    }
+    const outcomes = await Promise.allSettled(requests);
+    assert(outcomes.some(({ status }) => status === "fulfilled"));
+    assertEquals(shown, []);
+  }));
+
 Deno.test("deleted values stay deleted if a node starts from a snapshot that was made while it joined", () =>
   onStage({ nodes: 3, cores }, async (stage) => {
     const { cluster, until } = stage;

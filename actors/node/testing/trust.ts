@@ -1,0 +1,24 @@
+/** Creates the trust of a node for tests of a single actor. */
+
+import type { NodeJournal } from "../node_journal.ts";
+import { type Evidence, FULL_TRUST } from "../trust.ts";
+import { TrustKeeper } from "../trust_keeper.ts";
+
+/** The evidence of a member that has forgotten nothing, and that the other member has confirmed. */
+export const CONFIRMED: Evidence = {
+  ...FULL_TRUST,
+  others: ["other"],
+  isJoining: false,
+  isCopy: false,
+  wasAlone: false,
+  acceptedBy: ["other"],
+  hasComparedRounds: true,
+};
+
+/** Returns a keeper that starts with full trust, except for `doubts`. By default, every save succeeds. */
+export function testTrust(
+  doubts: Partial<Evidence> = {},
+  setAll: NodeJournal["setAll"] = () => Promise.resolve(),
+): TrustKeeper {
+  return new TrustKeeper({ ...CONFIRMED, ...doubts }, { setAll, settle: () => Promise.resolve() });
+}
