@@ -32,14 +32,20 @@ import type { ReplicaStoreOptions } from "../replica_store/options.ts";
 import type { Keep, ReplicaRead, ReplicaRequest, WriteRefusal } from "../replica_store/key_requests.ts";
 import { VersionCreator } from "../replica_store/version_creator.ts";
 import type { RingManagerProtocol } from "../ring_manager/ring_protocol.ts";
-import type { Ring } from "../ring_manager/ring.ts";
+import { partitionOf, type Ring } from "../ring_manager/ring.ts";
 import { equalBytes } from "../runtime/bytes.ts";
 import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
 import type { Handlers } from "../runtime/messages.ts";
 import { encodeHint, type HintRecord } from "./hint_record.ts";
 import { hasRoom } from "./hint_tally.ts";
 import { KeptHints, UNREADABLE } from "./kept_hints.ts";
-import type { HintedVersionRequest, HintStoreProtocol, HintStoreStatus } from "./handoff_protocol.ts";
+import type {
+  Hint,
+  HintedVersionRequest,
+  HintPage,
+  HintStoreProtocol,
+  HintStoreStatus,
+} from "./handoff_protocol.ts";
 
 /** The functions that make the hint store's decisions. A test can replace one of them to simulate a bug. */
 export const HINT_STORE_CORE = {
@@ -69,6 +75,7 @@ export interface HintStoreOptions extends Pick<ReplicaStoreOptions, Shared> {
 }
 
 const COUNT_AGAIN_MS = 1_000;
+const INVALID = "its partition, round number or object is not valid";
 
 export function hintStore(options: HintStoreOptions): ActorSpec<HintStoreProtocol> {
   return {
@@ -134,7 +141,7 @@ class HintStore {
         await this.#hints.catchUp();
         return this.#hints.tally?.targets().map(({ node }) => node) ?? [];
       },
-      page: ({ target, after }) => this.#hints.page(target, after),
+      page: ({ target, after }) => this.#onPage(target, after),
       discard: async ({ target, hints, isOutdated }) => {
         const gone = await this.#hints.discard(target, hints);
         this.#counts[isOutdated ? "outdated" : "delivered"] += gone;
@@ -288,9 +295,27 @@ class HintStore {
     if (hint === null || hint === UNREADABLE) return hint;
     const { stamp, object: bytes } = hint;
     const isOutdated = this.options.core.isStale(stamp, this.options.collection.sealed);
-    const object = this.#objects.decode(bytes);
+    const object = this.#validate({ ...hint, key });
     if (object !== null) return { object, bytes, stamp, isOutdated };
-    return slot === undefined ? null : await this.#hints.drop(slot, key, "its object is damaged");
+    return slot === undefined ? null : await this.#hints.drop(slot, key, INVALID);
+  }
+
+  /** Returns the object of a stored hint. Returns null if the hint is not valid, so that no node would accept it. */
+  #validate({ key, partition, stamp, object }: Hint): StoredObject | null {
+    const isValid = partition === partitionOf(key, this.#ring.partitions) && Number.isSafeInteger(stamp);
+    return isValid ? this.#objects.decode(object) : null;
+  }
+
+  /** Returns hints to deliver. Removes invalid hints: they would crash the handoff, or block the hints after them. */
+  async #onPage(target: NodeId, after: Uint8Array | null): Promise<HintPage> {
+    const slot = this.#hints.tally?.slotOf(target);
+    const page = await this.#hints.page(target, after);
+    const hints: Hint[] = [];
+    for (const hint of page.hints) {
+      if (this.#validate(hint) !== null) hints.push(hint);
+      else if (slot !== undefined) await this.#hints.drop(slot, hint.key, INVALID);
+    }
+    return { hints, next: page.next };
   }
 
   /** Merges the hints for a key, whatever their target is. Returns null if there are none. */

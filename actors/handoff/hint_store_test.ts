@@ -25,7 +25,8 @@ const AWAY = "cd".repeat(16);
 const KEY = encodeUtf8("k");
 const ASK = { timeoutMs: 5_000 };
 const MEMBER = { id: NODE, address: "127.0.0.1:1", zone: "z", weight: 1 };
-const RING = createRing({ clusterId: "ef".repeat(16), cluster: "c", n: 1, partitions: 4, member: MEMBER });
+/** The ring has one partition, so the partition in each hint is right for any key. */
+const RING = createRing({ clusterId: "ef".repeat(16), cluster: "c", n: 1, partitions: 1, member: MEMBER });
 
 /** The messages that the hint store sends to the coordinator. */
 type Ears = {
@@ -88,7 +89,7 @@ async function begin(more: Partial<HintStoreOptions> = {}) {
   };
   const { system, clock, lines } = await stage(oneForOne(ears, manager, store), NODE);
   const ref = system.ref<HintStoreProtocol>("hint_store");
-  const placed = { target: AWAY, partition: 1, key: KEY, epoch: RING.epoch, stamp: 0, from: NODE };
+  const placed = { target: AWAY, partition: 0, key: KEY, epoch: RING.epoch, stamp: 0, from: NODE };
   const page = async () => (await ref.ask("page", { target: AWAY, after: null }, ASK)).hints;
   return {
     heard,
@@ -201,7 +202,7 @@ Deno.test("hint store: a read of a key merges the hints for all members, and ret
 Deno.test("hint store: a read finds every hint for a member, even if damage has left them in two partitions of the store", async () => {
   const engine = await newEngine();
   for (const [slot, name, text] of [[0, "another key", "old"], [1, "k", "new"]] as const) {
-    const record = encodeHint({ target: AWAY, partition: 1, stamp: 0, object: objectOf(1, 1, text) });
+    const record = encodeHint({ target: AWAY, partition: 0, stamp: 0, object: objectOf(1, 1, text) });
     await engine.write([{ partition: slot, key: encodeUtf8(name), record }]);
   }
   const { read, stop } = await begin(on(engine));
@@ -435,7 +436,7 @@ const FULL = new EngineError("full", "the test says so");
 
 Deno.test("hint store: at the start it counts its hints, and logs an error if some may be lost", async () => {
   const engine = await newEngine();
-  const record = encodeHint({ target: AWAY, partition: 1, stamp: 0, object: objectOf(1, 1) });
+  const record = encodeHint({ target: AWAY, partition: 0, stamp: 0, object: objectOf(1, 1) });
   await engine.write([{ partition: 0, key: KEY, record }]);
   const scan: Engine["scan"] = async (options) => {
     await macrotask();
@@ -505,7 +506,7 @@ Deno.test("hint store: a hint whose object is damaged is removed", async () => {
   const { keep, read, describe, stop } = await begin(on(engine));
   keep(objectOf(1, 1));
   assertEquals((await describe()).count, 1);
-  const record = encodeHint({ target: AWAY, partition: 1, stamp: 0, object: encodeUtf8("rotten") });
+  const record = encodeHint({ target: AWAY, partition: 0, stamp: 0, object: encodeUtf8("rotten") });
   await engine.write([{ partition: engine.partitions()[0]!, key: KEY, record }]);
   assertEquals(await read(), { texts: [], stamp: 0 });
   const { count, damage } = await describe();
