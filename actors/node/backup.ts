@@ -21,8 +21,9 @@ import { makeDurableDirectory } from "../../storage/files.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import { type BackupManifest, type NewManifest, writeManifest } from "./backup_manifest.ts";
 import { copyFiles, filesBelow, isEmpty, type OnProgress, removeTree } from "./directories.ts";
-import { journalDirectory, markAsBackup } from "./data_directory.ts";
+import { journalDirectory, loadVote, markAsBackup } from "./data_directory.ts";
 import type { Settings } from "./options.ts";
+import { savedTrust } from "./trust.ts";
 
 export interface BackupSource {
   readonly settings: Settings;
@@ -122,12 +123,26 @@ async function fill(
 ): Promise<NewManifest> {
   const { disk, clock } = environment;
   const takenAt = new Date(clock.wall()).toISOString();
+  // The store is copied after the journal, and may lose data in between. The node saves a loss before it discards
+  // records, and may refill them before the backup ends. With a new ring, it drops partitions that the old one gave it.
+  const { epoch } = loadVote(journal).ring;
+  let mayLackData = false;
+  using _watching = journal.watch(() => {
+    mayLackData ||= savedTrust(journal).missing !== "nothing" || loadVote(journal).ring.epoch !== epoch;
+  });
   await journal.copyTo(journalDirectory(directory));
-  await markAsBackup(directory, environment);
-  disk.remove(`${journalDirectory(directory)}/lock`); // users who may only read the backup could not lock this file
+  await mark(directory, environment);
   const { keys } = await copyStore(storeDirectory(directory, engine), onProgress);
+  // The first mark says that any write may be missing, so a second mark records that the store was incomplete.
+  if (mayLackData) await mark(directory, environment);
   await disk.syncDirectory(directory);
   return { ...describe(), directory: path, takenAt, engine, keys, files: filesBelow(disk, directory) };
+}
+
+async function mark(directory: string, environment: Environment): Promise<void> {
+  await markAsBackup(directory, environment);
+  // Users who may only read the backup could not lock this file.
+  environment.disk.remove(`${journalDirectory(directory)}/lock`);
 }
 
 async function copyAway(

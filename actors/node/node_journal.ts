@@ -94,6 +94,7 @@ export class NodeJournal implements AsyncDisposable {
   #pending: Fact[] = [];
   #rewriting: Promise<void> | null = null;
   #closing: Promise<void> | null = null;
+  readonly #listeners = new Set<() => void>();
 
   /** @param birth when the directory was created; null if the file system does not store this time */
   constructor(
@@ -129,6 +130,12 @@ export class NodeJournal implements AsyncDisposable {
   /** Returns the durable value with this name; null if there is none. The caller must not change the array. */
   get(name: string): Uint8Array | null {
     return this.facts.get(name) ?? null;
+  }
+
+  /** Calls `listener` each time that values have become durable, until the caller disposes of the result. */
+  watch(listener: () => void): Disposable {
+    this.#listeners.add(listener);
+    return { [Symbol.dispose]: () => void this.#listeners.delete(listener) };
   }
 
   /** Resolves when the value is durable. Even if this fails, the next start may find the new value. */
@@ -211,6 +218,7 @@ export class NodeJournal implements AsyncDisposable {
     for (const [name, bytes] of this.#pending.splice(0, this.#pending.indexOf(fact) + 1)) {
       this.facts.set(name, bytes);
     }
+    for (const listener of this.#listeners) listener();
   }
 
   /** Rewrite the journal without overwritten values. Otherwise, if a record is damaged, an older value could return. */

@@ -5,8 +5,12 @@ import type { DiskSnapshot } from "../../../actors/simulated/disk.ts";
 import { Client } from "../../../net/client/client.ts";
 import { Node } from "../../../net/node.ts";
 import { restore } from "../../../actors/node/offline/restore.ts";
+import { NODE_MEMORY_CORE } from "../../../actors/node/stores.ts";
+import { encodeUtf8 } from "../../../actors/runtime/bytes.ts";
+import type { Engine } from "../../../storage/engine.ts";
 import { type EngineName, ENGINES } from "../../../storage/engines.ts";
-import { failureOf, machine, onStage, type Stage } from "../stage.ts";
+import { withChanges } from "../../../storage/testing/with_changes.ts";
+import { answerOf, failureOf, machine, onStage, type Stage } from "../stage.ts";
 
 const BACKUP = "/backup";
 
@@ -394,3 +398,84 @@ Deno.test("after a restart, a node does not report a later backup as the outcome
     const progress = await client.admin("backupProgress", { number: begun.number });
     assert(!progress.ok, JSON.stringify(progress));
   }));
+
+/** Runs in place of the copy of node 2's store, after the backup has copied the journal. `copy` makes the copy. */
+type DuringBackup = (stage: Stage, engine: Engine, copy: () => Promise<void>) => Promise<void>;
+
+/** Backs up node 2 and restores it for a new cluster. Returns whether the restored node takes its store as complete. */
+async function isRestoredComplete(during: DuringBackup): Promise<boolean> {
+  const asked = Promise.withResolvers<{ engine: Engine; copy: () => Promise<void> }>();
+  const copied = Promise.withResolvers<void>();
+  const openEngine: typeof NODE_MEMORY_CORE.openEngine = async (...options) => {
+    const engine = await NODE_MEMORY_CORE.openEngine(...options);
+    return withChanges(engine, {
+      copyTo(directory) {
+        asked.resolve({ engine, copy: () => engine.copyTo(directory) });
+        return copied.promise;
+      },
+    });
+  };
+  const cores = { memory: { openEngine } };
+  let isComplete = false;
+  await onStage({ nodes: 3, machines: 4, cores }, async (stage) => {
+    const { cluster } = stage;
+    await (await cluster.connect({ to: [0] })).put("k", "v", { w: 3 });
+    const backup = backUp(stage, 2);
+    const { engine, copy } = await asked.promise;
+    await during(stage, engine, copy);
+    copied.resolve();
+    await backup;
+    for (const index of [0, 1, 2]) lose(stage, index);
+    await putBack(stage, 2, true);
+    await cluster.start(2);
+    isComplete = (await statusOf(stage, 2)).store.notWhole === 0;
+  });
+  return isComplete;
+}
+
+/** Destroys the record of the key `k` at node 2, and lets the node find the damage. The node cannot refill it yet. */
+async function loseRecord(stage: Stage, engine: Engine): Promise<void> {
+  stage.world.network.partition([machine(0), machine(1)], [machine(2)]);
+  await engine.write([{
+    partition: engine.partitions()[0]!,
+    key: encodeUtf8("k"),
+    record: Uint8Array.of(0),
+  }]);
+  assertEquals(await answerOf(stage, await stage.cluster.connect({ to: [2] }), 2, "k"), "unreadable");
+}
+
+Deno.test("a backup is complete if the node only takes writes during it", async () => {
+  const isComplete = await isRestoredComplete(async ({ cluster }, _engine, copy) => {
+    await (await cluster.connect({ to: [0] })).put("other", "v", { w: 3 });
+    await copy();
+  });
+  assertEquals(isComplete, true);
+});
+
+for (const isRefilled of [false, true]) {
+  const refill = isRefilled ? ", even if the node refills it before the backup ends" : "";
+  Deno.test(`a backup is incomplete if the store loses a record during it${refill}`, async () => {
+    const isComplete = await isRestoredComplete(async (stage, engine, copy) => {
+      await loseRecord(stage, engine);
+      await copy();
+      if (!isRefilled) return;
+      stage.world.heal();
+      await stage.until(async () => (await statusOf(stage, 2)).store.notWhole === 0);
+      await stage.sleep(1_000); // the journal saves that the store is complete again
+    });
+    assertEquals(isComplete, false);
+  });
+}
+
+Deno.test("a backup is incomplete if the node gives partitions to a new member during it", async () => {
+  const isComplete = await isRestoredComplete(async ({ cluster, until }, engine, copy) => {
+    const client = await cluster.connect({ to: [0] });
+    await Promise.all(Array.from({ length: 100 }, (_, n) => client.put(`k${n}`, "v", { w: 3 })));
+    await cluster.start(3);
+    const candidate = await cluster.connect({ to: [3] });
+    assert((await candidate.admin("join", { known: cluster.node(0).address }, { timeoutMs: 30_000 })).ok);
+    await until(() => engine.stats().keys <= 100);
+    await copy();
+  });
+  assertEquals(isComplete, false);
+});
