@@ -23,7 +23,7 @@ import { type BackupManifest, type NewManifest, writeManifest } from "./backup_m
 import { copyFiles, filesBelow, isEmpty, type OnProgress, removeTree } from "./directories.ts";
 import { journalDirectory, loadVote, markAsBackup } from "./data_directory.ts";
 import type { Settings } from "./options.ts";
-import { savedTrust } from "./trust.ts";
+import { savedTrust } from "./trust_record.ts";
 
 export interface BackupSource {
   readonly settings: Settings;
