@@ -11,6 +11,7 @@ import type { NodeId } from "../objects/ids.ts";
 import { toHex } from "../runtime/bytes.ts";
 import { crc32c } from "../runtime/crc32c.ts";
 import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
+import { periodic } from "../runtime/periodic.ts";
 import type { AccessProtocol, AccessStatus, UserChange, UserOutcome } from "./access_protocol.ts";
 import { decodeUsers, encodeUsers, mergeUsers, MOST_USERS, type User, type Users } from "./users.ts";
 
@@ -92,23 +93,17 @@ export function access(table: Access): ActorSpec<AccessProtocol> {
     reentrant: true,
     start(context) {
       const exchange = new Exchange(table, context);
-      exchange.compareLater();
       return {
         read: ({ digest }) => ({ users: digest === table.digest ? null : table.bytes }),
-        write: async ({ users }) => {
-          const isSaved = await table.learn(decodeUsers(users));
-          exchange.compareLater();
-          return { isSaved };
-        },
+        write: async ({ users }) => ({ isSaved: await table.learn(decodeUsers(users)) }),
         change: (change) => exchange.change(change),
-        compare: () => exchange.compare(),
+        compare: periodic(context, "compare", () => exchange.compare(), () => COMPARE_MS),
       };
     },
   };
 }
 
 class Exchange {
-  #isWaiting = false;
   #next = 0;
 
   constructor(readonly table: Access, readonly context: ActorContext<AccessProtocol>) {}
@@ -163,14 +158,9 @@ class Exchange {
     return this.context.ref<AccessProtocol>({ node, actor: "access" });
   }
 
-  /** Schedule the next comparison of the table of users with other members. Does nothing if the table is empty. */
-  compareLater(): void {
-    if (this.#isWaiting || this.table.users.size === 0) return;
-    this.#isWaiting = true;
-    this.context.after(COMPARE_MS, "compare", {});
-  }
-
+  /** Compares the table of users with those of some other members. Does nothing if the table is empty. */
   async compare(): Promise<void> {
+    if (this.table.users.size === 0) return;
     const { node, members } = this.table.options;
     const others = members().filter((id) => id !== node);
     const some = others.slice(this.#next, this.#next + FANOUT);
@@ -179,8 +169,6 @@ class Exchange {
       const isSame = await this.#compareWith(id).catch(() => false);
       if (isSame) this.table.agreedMs.set(id, this.context.environment.clock.now());
     }));
-    this.#isWaiting = false;
-    this.compareLater();
   }
 
   /** Exchange newer user records with a member. Resolves to true if both tables of users are now the same. */

@@ -9,7 +9,7 @@ import type { KeyListerProtocol } from "../listing/listing_protocol.ts";
 import { storedKeyOf } from "../objects/stored_key.ts";
 import { LIMITS } from "../runtime/limits.ts";
 import type { ActorSpec } from "../runtime/mod.ts";
-import { cached } from "../runtime/periodic.ts";
+import { cached, periodic } from "../runtime/periodic.ts";
 import { AskError } from "../runtime/messages.ts";
 import { admit } from "./admit.ts";
 import { Backups } from "./backups.ts";
@@ -41,7 +41,6 @@ export function operator(options: OperatorOptions): ActorSpec<OperatorActorProto
         ringManager: context.ref("ring_manager"),
       };
       const health = new Health(self);
-      context.after(LOOK_MS, "look", {});
       if (candidacy.inDoubtWith !== null) {
         await self.replicaStore.ask("fence", { raised: true, ifEmpty: true }, ASK);
         planToAsk(self);
@@ -57,6 +56,11 @@ export function operator(options: OperatorOptions): ActorSpec<OperatorActorProto
       const reports = new Reports();
       const { clock } = context.environment;
       const lister = context.ref<KeyListerProtocol>("key_lister");
+      // Ignore a failed request to a local actor, which may be restarting or busy. The next health check retries.
+      const watch = () =>
+        health.watch().catch((error) => {
+          if (!(error instanceof AskError)) throw error;
+        });
       return {
         status: () => views.status(self, health),
         health: async () => (await health.look()).verdict,
@@ -94,13 +98,7 @@ export function operator(options: OperatorOptions): ActorSpec<OperatorActorProto
         lookAgain: () => lookAgain(self),
         askAgain: ({ waitMs }) => askAgain(self, waitMs),
         seek: ({ waitMs }) => seeds.seek(waitMs),
-        async look() {
-          context.after(LOOK_MS, "look", {});
-          // Ignore a failed request to a local actor, which may be restarting or busy. The next health check retries.
-          await health.watch().catch((error) => {
-            if (!(error instanceof AskError)) throw error;
-          });
-        },
+        look: periodic(context, "look", watch, () => LOOK_MS),
       };
     },
   };
