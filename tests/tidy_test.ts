@@ -44,6 +44,7 @@ const PURE = new Set([
     "limits",
     "msgpack",
     "murmur3",
+    "number_map",
     "periodic",
     "messages",
     "recent",
@@ -63,7 +64,7 @@ const PURE = new Set([
   ...["block", "block_cache", "bloom", "cursor", "edit_codec", "index", "memtable"]
     .map((name) => `storage/lsm/${name}.ts`),
   ...["options", "pick", "table_key", "version", "write_control"].map((name) => `storage/lsm/${name}.ts`),
-  "actors/requests/questions.ts",
+  "actors/requests/tickets.ts",
   "actors/runtime/address.ts",
   "net/wire/frame.ts",
   "net/client/suggest.ts",

@@ -20,7 +20,7 @@ import { CoordinatorClient } from "../requests/coordinator_client.ts";
 import { LIMITS } from "../runtime/limits.ts";
 import { Recent } from "../runtime/recent.ts";
 import { type Done, JoinedRequests } from "../requests/joined_requests.ts";
-import { Questions } from "../requests/questions.ts";
+import { Questions } from "../requests/tickets.ts";
 import { partitionOf, preferenceList, type Ring } from "../ring_manager/ring.ts";
 import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
 import { periodic } from "../runtime/periodic.ts";

@@ -17,7 +17,7 @@ import type { NodeId } from "../objects/ids.ts";
 import { seenIn } from "../objects/object.ts";
 import { clientKeyOf, readStoredKey, storedKeyOf } from "../objects/stored_key.ts";
 import { storeOf } from "../repair/exchange.ts";
-import { Questions } from "../requests/questions.ts";
+import { Questions } from "../requests/tickets.ts";
 import type { Placement } from "../replica_store/store_protocol.ts";
 import { type Stretch, TREE_ITEMS } from "../replica_store/tree_protocol.ts";
 import { partitionOf, preferenceList, type Ring } from "../ring_manager/ring.ts";

@@ -1,9 +1,10 @@
 /**
- * The requests that an actor has sent to the coordinator. Each has a number, and the coordinator's answer contains the
- * same number.
+ * Tracks the requests of an actor that have no answer yet. `Tickets` numbers the requests to the coordinator, and the
+ * coordinator's answer contains the same number. `Questions` cancels the requests to other members.
  */
 
 import type { FailureCode, GetOutcome, PutOutcome } from "../coordinator/coordinator_protocol.ts";
+import type { NodeId } from "../objects/ids.ts";
 import type { Random } from "../runtime/environment.ts";
 import { NumberMap } from "../runtime/number_map.ts";
 import type { TellResult } from "../runtime/messages.ts";
@@ -70,5 +71,22 @@ export class Tickets {
       if (ticket === undefined || ticket.deadline > latest) continue;
       this.answer(number, { ok: false, code, message, definite: !ticket.isWrite });
     }
+  }
+}
+
+/** Cancels the pending requests to a member when its connection breaks, because the answers may be lost. */
+export class Questions {
+  readonly #cancels = new Map<NodeId, AbortController>();
+
+  /** Returns the signal that cancels a request to this member. */
+  signalOf(node: NodeId): AbortSignal {
+    const cancel = this.#cancels.get(node) ?? new AbortController();
+    this.#cancels.set(node, cancel);
+    return cancel.signal;
+  }
+
+  onPeerLost(node: NodeId): void {
+    this.#cancels.get(node)?.abort();
+    this.#cancels.delete(node);
   }
 }

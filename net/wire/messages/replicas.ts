@@ -1,4 +1,7 @@
-/** The numbers of the messages between a coordinator and the replicas of a key on other nodes. */
+/**
+ * The numbers of the messages between a coordinator and the replicas of a key on other nodes. They are not in
+ * `key_messages.ts`, because the client imports that file and must not load code of the replica store.
+ */
 
 import {
   keep,
