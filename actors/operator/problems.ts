@@ -3,11 +3,11 @@
 import type { Liveness } from "../gossiper/rumour.ts";
 import type { HintTarget } from "../handoff/handoff_protocol.ts";
 import type { NodeId } from "../objects/ids.ts";
-import { isGone, isStaying } from "../ring_manager/moves.ts";
+import { isGone, isStaying, receiversOf } from "../ring_manager/moves.ts";
 import { effectiveQuorum, type Member, ownersOf, type Ring, underReplicated } from "../ring_manager/ring.ts";
 import { LIMITS } from "../runtime/limits.ts";
 import { addNode, are, counted, follow, nextAddress, replaceAt, resume, run, startAgain } from "./advice.ts";
-import { type Finding, type Help, type ProblemCode, worstFirst } from "./verdict.ts";
+import { type Finding, type Help, type Problem, type ProblemCode, worstFirst } from "./verdict.ts";
 
 /** How this node reaches a member. `unreachable`: gossip says that it is alive, but there is no connection to it. */
 export type Reach = Liveness | "unreachable";
@@ -53,6 +53,7 @@ const VOTE_MS = 5_000;
 const HINTS_MS = 60_000;
 /** Failed requests are reported only if there were at least 10 recent requests, and at least 1 in 10 has failed. */
 const FEW_REQUESTS = 10;
+const DISK_PROBLEMS: readonly ProblemCode[] = ["disk-full", "poisoned"];
 
 export function findProblems(facts: Facts): Finding[] {
   const found = [
@@ -312,6 +313,30 @@ function changeWaits(facts: Facts): Finding | null {
     run(`force-remove ${first.address}`, own, "if it will not come back, continue without it"),
     run("cancel", own, "or cancel the change"),
   ]);
+}
+
+/** Returns the members that the membership change needs now. Each has the codes of the problems that would stop it. */
+export function neededByChange(ring: Ring): Map<NodeId, readonly ProblemCode[]> {
+  const needed = new Map<NodeId, readonly ProblemCode[]>();
+  if (ring.change === null) return needed;
+  const need = (id: NodeId, code: ProblemCode) => {
+    if (!isGone(ring, id)) needed.set(id, [...new Set([...needed.get(id) ?? DISK_PROBLEMS, code])]);
+  };
+  const { motions, leaving } = ring.change;
+  for (const motion of motions) {
+    if (motion.phase === "copying") receiversOf(ring, motion).forEach((id) => need(id, "paused"));
+    else ownersOf(ring, motion.partition).owners.forEach(({ id }) => need(id, "incomplete"));
+  }
+  // In the last step, the leaving member hands over its hints.
+  if (motions.length === 0 && leaving !== null) need(leaving, "paused");
+  return needed;
+}
+
+/** Reports that a membership change waits for the live member at `address`, because that member has `problem`. */
+export function changeWaitsFor(address: string, { code, message, forMs }: Problem): Problem {
+  const help = code === "paused" ? resume(address) : run("status", address, "see what helps there");
+  const waits = `a membership change waits for ${address}, which reports: ${message}`;
+  return { ...degraded("change-waits", waits, [help]), member: address, forMs };
 }
 
 function hints(facts: Facts): Finding[] {

@@ -1,5 +1,6 @@
 /** The operator's answers to questions about the node, the cluster and a key. */
 
+import type { NodeId } from "../objects/ids.ts";
 import {
   effectiveQuorum,
   partitionOf,
@@ -23,10 +24,14 @@ import { currentRing, memberNews, movesView } from "./moving.ts";
 import { ASK, type Operator } from "./options.ts";
 import { flowsOf, type NodeSummary, type Overview, type Reports } from "./overview.ts";
 import type { ClusterState, NodeStatus, OperatorActorProtocol, PartitionState } from "./operator_protocol.ts";
+import { changeWaitsFor, neededByChange } from "./problems.ts";
+import type { Problem } from "./verdict.ts";
 
 /** How long an overview waits for the reports of members. Reports that arrive later are used for the next overview. */
 const WAIT_MS = 300;
 const REPORT = { timeoutMs: 2_000 };
+/** How long `status` waits for the report of a member that a membership change needs. */
+const OBSTACLE = { timeoutMs: 1_000 };
 /** A summary or overview is cached for this long, because many members or users may ask for it at once. */
 export const FRESH_MS = 900;
 
@@ -43,9 +48,10 @@ export async function status(self: Operator, health: Health): Promise<NodeStatus
   ]);
   const { current: { ring, isFenced }, store, coordinator, hints, news, links, verdict, process } = look;
   const { condition, status: figures } = look.runtime;
-  const moves = await movesView(self, ring);
   const access = options.access.describe(context.environment.clock.now());
   const away = news.filter(({ liveness }) => liveness !== "alive").map(({ node }) => node);
+  const [moves, obstacles] = await Promise.all([movesView(self, ring), obstaclesToChange(self, ring, away)]);
+  const problems = [...verdict.problems, ...obstacles];
   const reasons: readonly (readonly [isSo: boolean, state: string])[] = [
     [candidacy.misplaced !== null, "misplaced"],
     [candidacy.isJoining, "joining"],
@@ -60,7 +66,7 @@ export async function status(self: Operator, health: Health): Promise<NodeStatus
     node: options.node,
     address: options.member.address,
     directory: options.directory,
-    verdict,
+    verdict: { severity: problems[0]?.severity ?? "healthy", problems },
     state: condition ?? store.engine.refusing ?? hints.refusing ?? state,
     cluster: ring.cluster,
     epoch: ring.epoch,
@@ -80,6 +86,24 @@ export async function status(self: Operator, health: Health): Promise<NodeStatus
     connections: { clients: listener.clients, peers: links.filter(({ connected }) => connected).length },
     ...figures,
   };
+}
+
+/**
+ * Finds the live members that hold up a membership change, for example with a full disk. Only such a member knows its
+ * problem, so this asks for its report. The health check finds the members that are `away` by itself.
+ */
+async function obstaclesToChange(self: Operator, ring: Ring, away: readonly NodeId[]): Promise<Problem[]> {
+  const needed = neededByChange(ring);
+  const members = ring.members.filter(({ id }) => needed.has(id) && !away.includes(id));
+  const found = await Promise.all(
+    self.options.addresses.located(members).map(async ({ id, address }) => {
+      const operator = self.context.ref<OperatorActorProtocol>({ node: id, actor: "operator" });
+      const summary = await operator.ask("summary", {}, OBSTACLE).catch(() => null);
+      const problem = summary?.problems.find(({ code }) => needed.get(id)!.includes(code));
+      return problem === undefined ? [] : [changeWaitsFor(address, problem)];
+    }),
+  );
+  return found.flat();
 }
 
 export async function summary({ options, context }: Operator, health: Health): Promise<NodeSummary> {

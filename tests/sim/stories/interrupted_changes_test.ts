@@ -1,6 +1,8 @@
 /** Membership changes that are interrupted, or that happen while members are down: FAULTS 55. */
 
 import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { flagsFor } from "../../../actors/operator/advice.ts";
+import type { Client } from "../../../net/client/client.ts";
 import type { NodeCores } from "../../../net/node.ts";
 import { planOf } from "../plans/plan.ts";
 import { dropsEarly } from "../planted/rings.ts";
@@ -112,6 +114,53 @@ Deno.test("FAULTS 55: a member that leaves while another member is down keeps se
       return client;
     });
     assertEquals([lost, failures], [[], []]);
+  }));
+
+/** Returns the problems in `status` that hold up a membership change: the message and the first command of each. */
+async function waits(client: Client): Promise<string[][]> {
+  const { problems } = (await client.admin("status", {})).verdict;
+  return problems.filter(({ code }) => code === "change-waits").map((
+    one,
+  ) => [one.message, one.help[0]!.command]);
+}
+
+const pause = (client: Client, isPaused: boolean) =>
+  client.admin("background", { set: { mostBytesPerS: null, isPaused } });
+
+Deno.test("`status` names the paused member for which a join waits, and no paused member that the join does not need", () =>
+  onStage({ nodes: 3 }, async (stage) => {
+    const { cluster, until, sleep } = stage;
+    const client = await cluster.connect({ to: [0] });
+    for (const key of KEYS) await client.put(key, "first");
+    const { client: joiner, node } = await newcomer(stage);
+    await pause(joiner, true);
+    await pause(await cluster.connect({ to: [1] }), true);
+    assert((await joiner.admin("join", { known: cluster.node(0).address }, { timeoutMs: 40_000 })).ok);
+    await sleep(10_000);
+    assertEquals(await waits(client), [[
+      `a membership change waits for ${node.address}, which reports: background work is paused: nothing is ` +
+      "repaired or copied",
+      `denamo background --resume ${flagsFor(node.address)}`,
+    ]]);
+    await pause(joiner, false);
+    await until(() => isAtRest(client, 4));
+    assertEquals(await waits(client), []);
+  }));
+
+Deno.test("`status` names the member whose full disk holds up a leave", () =>
+  onStage({ nodes: 4 }, async ({ cluster, world, until, sleep }) => {
+    const client = await cluster.connect({ to: [0] });
+    const { faults } = world.disk(machine(2));
+    faults.capacityBytes = 0;
+    for (const key of KEYS) await client.put(key, "first");
+    assert((await (await cluster.connect({ to: [3] })).admin("leave", {}, { timeoutMs: 40_000 })).ok);
+    await sleep(10_000);
+    const { address } = cluster.node(2);
+    const found = await waits(client);
+    assertEquals(found.map(([, command]) => command), [`denamo status ${flagsFor(address)}`]);
+    assert(found[0]![0]!.includes(`waits for ${address}, which reports: the store takes no writes (full`));
+    faults.capacityBytes = Infinity;
+    await until(() => isAtRest(client, 3));
   }));
 
 Deno.test("during a join, hints are delivered to owners that are up, and kept for owners that are down", () =>

@@ -106,8 +106,12 @@ Deno.test("if no other member has room for a leaving member's hints, it leaves a
   });
 });
 
-Deno.test("a leave waits while background work is paused on the leaving member", () =>
+Deno.test("a leave waits while background work is paused on the leaving member, and `status` names it", () =>
   stuck({}, async ({ cluster, until }, { keeper, guide }) => {
+    const { problems } = (await guide.admin("status", {})).verdict;
+    assert(
+      problems.some(({ code, member }) => code === "change-waits" && member === cluster.node(keeper).address),
+    );
     const leaver = await cluster.connect({ to: [keeper] });
     await leaver.admin("background", { set: { ...PAUSED, isPaused: false } });
     await until(() => isAtRest(guide, NODES - 1));
