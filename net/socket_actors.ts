@@ -1,6 +1,7 @@
 /** Creates the actors of a node that use sockets, and connects them with the rest of the node. */
 
 import type { CoordinatorProtocol, PortProtocol } from "../actors/coordinator/coordinator_protocol.ts";
+import type { GossiperProtocol } from "../actors/gossiper/gossiper_protocol.ts";
 import type { LeadProtocol } from "../actors/lead/lead_protocol.ts";
 import type { KeyListerProtocol } from "../actors/listing/listing_protocol.ts";
 import type { NodeOptions } from "../actors/node/options.ts";
@@ -84,7 +85,10 @@ export function outsideOf(materials: Materials, ports: Ports): Outside {
         if (forgotten !== null) void onForgotten(materials, forgotten);
         // A node that was removed while it was down learns this only when a member refuses it.
         if (code === "removed") onRemoved(materials, isLeaving(state.ring, facts.nodeId));
-        if (event === "connected") return void state.trust.note({ kind: "accepted", member });
+        if (event === "connected") {
+          void state.trust.note({ kind: "accepted", member });
+          return void system.ref<GossiperProtocol>("gossiper").tell("accepted", { member });
+        }
         system.ref<CoordinatorProtocol>("coordinator").tell("peerLost", { node: member });
         system.ref<LeadProtocol>("lead").tell("peerLost", { node: member });
         system.ref<KeyListerProtocol>("key_lister").tell("peerLost", { node: member });

@@ -91,6 +91,7 @@ class Gossiper {
         if (from !== undefined) this.#onGossip(from.node, body);
       },
       round: () => this.#onRound(),
+      accepted: ({ member }) => this.#onAccepted(member),
       ring: ({ ring }) => this.#onRing(ring),
       outlive: ({ startNumber }) => this.membership.outlive(startNumber),
       describe: () => this.membership.describe(this.#now()),
@@ -109,6 +110,12 @@ class Gossiper {
     // New members get gossip at once, because it carries this node's time. They need the time to write expiring values.
     if (this.membership.isFenced) return;
     for (const id of newcomers.slice(0, MOST_GREETED)) this.#send(id, this.membership.greet(id));
+  }
+
+  /** The node serves no data until it has heard gossip. So it asks for gossip now, and not in the next round. */
+  #onAccepted(member: NodeId): void {
+    if (this.options.trust.now.isConfirmed || this.membership.isFenced) return;
+    this.#send(member, this.membership.greet(member));
   }
 
   #onRound(): void {

@@ -1,3 +1,4 @@
+import type { NodeId } from "../objects/ids.ts";
 import type { Ring } from "../ring_manager/ring.ts";
 import { announcement, MOST_ANNOUNCED } from "./addresses.ts";
 import { GOSSIP_BYTES } from "./gossip_codec.ts";
@@ -21,6 +22,8 @@ export const GOSSIPER_MESSAGES = {
 export type GossiperProtocol = ProtocolOf<typeof GOSSIPER_MESSAGES> & {
   /** Send gossip to some members. Sent by the gossiper's own timer. */
   round: [Record<never, never>, void];
+  /** A member has accepted this node's connection. Never sent to a peer. */
+  accepted: [{ member: NodeId }, void];
   ring: [{ ring: Ring }, void];
   /** Raise this node's start number, so that its gossip counts as the newest. Never sent to a peer. */
   outlive: [{ startNumber: number }, void];

@@ -10,7 +10,7 @@ import type { Environment } from "../runtime/environment.ts";
 import { type Fact, type NodeJournal, openNodeJournal } from "./node_journal.ts";
 import { forgetStarts } from "./starts.ts";
 import type { Settings } from "./options.ts";
-import { FULL_TRUST, NO_TRUST } from "./trust.ts";
+import { inNewCluster, NO_TRUST } from "./trust.ts";
 import { savedTrust, trustRecord } from "./trust_record.ts";
 
 const VOTE = "vote";
@@ -58,9 +58,8 @@ export async function beginCluster(path: string, environment: JournalEnvironment
   await saveVote(journal, encodeAcceptor(acceptorOf(ring)));
   await forgetStarts(journal, ring.members.map(({ id }) => id));
   await journal.settle();
-  // No member of the new cluster has newer votes, rounds or data. The data is as complete as it was in the backup.
-  const { missing, outdated } = journal.get(WAS_COMPLETE)?.length ? FULL_TRUST : savedTrust(journal);
-  await journal.setAll([...trustRecord({ ...FULL_TRUST, missing, outdated }), roundsFact(ring, NO_ROUNDS)]);
+  const trust = inNewCluster(journal.get(WAS_COMPLETE)?.[0] === 1);
+  await journal.setAll([...trustRecord(trust), roundsFact(ring, NO_ROUNDS)]);
   return ring;
 }
 

@@ -166,7 +166,7 @@ export class NodeJournal implements AsyncDisposable {
     await this.#set([outlived, [START_NUMBER, bytesOf(u64, next)], [BOOTS, boots]]);
   }
 
-  /** Whether {@link outlive} has saved a later start than this one. Then the node has already refilled, or does so. */
+  /** Whether {@link outlive} has saved a later start than this one. Then the node has refilled, or is refilling now. */
   hasOutlived(startNumber: number): boolean {
     return startNumber < decodeCount(this.facts.get(OUTLIVED));
   }

@@ -80,7 +80,7 @@ export function materialsOf(
     collection.forgetReports();
     const told = system.ref<ReplicaStoreProtocol>("replica_store").tell("loseAll", {});
     // The store serves nothing until it has marked its copies. If its mailbox is full, a restart marks them.
-    if (told === "overloaded") system.crash("replica_store");
+    if (told === "overloaded") system.crash("replica_store", new Error(OLDER_COPY));
   };
   const budget = new Budget(env.clock);
   const tracer = new Tracer({ node: address, process: bootId, clock: env.clock });
@@ -153,7 +153,7 @@ function storesOf(materials: Materials): Pick<NodeParts, "ringManager" | "replic
         const isOtherCluster = current.ring.clusterId !== state.ring.clusterId;
         state.current = current;
         if (isOtherCluster) collection.enter();
-        void trust.note({ kind: "ring", ...state.standing(), isOtherCluster });
+        void trust.note({ kind: "ring", ...state.placeInRing(), isOtherCluster });
       },
       onRemoved: (wasLeaving) => onRemoved(materials, wasLeaving),
     },

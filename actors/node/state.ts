@@ -19,7 +19,7 @@ import type { About, Facts, NodeFacts } from "../gossiper/facts.ts";
 import type { Version } from "../runtime/protocol_version.ts";
 import { Starts } from "./starts.ts";
 import { loadRounds } from "./data_directory.ts";
-import { atStart, type Standing } from "./trust.ts";
+import { atStart, type PlaceInRing } from "./trust.ts";
 import { TrustKeeper } from "./trust_keeper.ts";
 import { savedTrust } from "./trust_record.ts";
 import type { Settings } from "./options.ts";
@@ -129,7 +129,7 @@ export class NodeState {
     });
     saveAddress(journal, own());
     const found = {
-      ...this.standing(),
+      ...this.placeInRing(),
       isCopy: journal.isCopy,
       hasRounds: loadRounds(journal, ring) !== null,
     };
@@ -137,10 +137,10 @@ export class NodeState {
   }
 
   /** Returns what the ring says about this node. */
-  standing(): Standing {
+  placeInRing(): PlaceInRing {
     const { members, change } = this.ring;
     const others = members.map(({ id }) => id).filter((id) => id !== this.member.id);
-    return { others, isJoining: change?.joining === this.member.id };
+    return { others, gone: change?.gone ?? [], isJoining: change?.joining === this.member.id };
   }
 
   /** Returns the time of the cluster, the median of the members' clocks. Null while it is not known. */

@@ -65,7 +65,9 @@ export async function openStore(materials: Materials): Promise<Engine> {
     const found = trustInStore(trust.now, { damage: engine.damageAtOpen, partitions, ...known }, core);
     // Save the id of a new store together with the trust. If a crash left only the id, the node would mistake the new,
     // empty store for a complete one.
-    await trust.note({ kind: "storeChecked", ...found }, facts);
+    const saved = trust.note({ kind: "storeChecked", ...found }, facts);
+    // A known store that has lost nothing opens even if the journal refuses writes.
+    if (facts.length > 0 || found.missing !== "nothing" || found.outdated.length > 0) await saved;
   });
   reserve.refill();
   return opened.engine;

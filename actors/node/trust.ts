@@ -12,7 +12,8 @@
  *   members have reported the numbers of their rounds.
  *
  * Only the other members know whether a directory is an older copy. They may remember a start of the node that its
- * journal lacks (`starts.ts`), or they may have finished a round of tombstone collection without it.
+ * journal lacks (`starts.ts`), or they may have finished a round of tombstone collection without it. A member that has
+ * just joined, or runs on an older copy itself, knows neither. It confirms the node, until another member objects.
  *
  * {@link atStart} and {@link after} collect the {@link Evidence}, and {@link trustOf} turns it into the {@link Trust}.
  */
@@ -24,11 +25,14 @@ import type { NodeId } from "../objects/ids.ts";
 export interface Trust extends Pick<SavedTrust, "missing" | "outdated"> {
   /** Whether the node may vote on the next ring. */
   readonly mayVote: boolean;
-  /** Whether other members have confirmed that the directory is not an older copy. Until then no data is served. */
+  /**
+   * Whether the stores may serve data. Other members must first check that the directory is not an older copy. If it
+   * is one, the store must first mark its partitions as outdated.
+   */
   readonly isConfirmed: boolean;
   /** Whether the node knows the latest round of tombstone collection, so that it can refuse older objects. */
   readonly knowsCollected: boolean;
-  /** Whether the node still adopts the round numbers that other members report. */
+  /** Whether the node adopts the round numbers of other members. Only the sole member can both learn and know them. */
   readonly isLearningRounds: boolean;
   /** Whether the stores may accept objects. */
   readonly mayTake: boolean;
@@ -63,19 +67,21 @@ export const NO_TRUST: SavedTrust = {
 };
 
 /** What the ring says about this node. */
-export interface Standing {
+export interface PlaceInRing {
   /** The ids of the other members. */
   readonly others: readonly NodeId[];
+  /** The members that are being removed by force, and will never answer. */
+  readonly gone: readonly NodeId[];
   readonly isJoining: boolean;
 }
 
 /** What a node has found at its start, and what has happened since. */
-export interface Evidence extends SavedTrust, Standing {
-  /** Whether the directory was moved or restored, and the journal does not yet say that it is the newest copy. */
+export interface Evidence extends SavedTrust, PlaceInRing {
+  /** Whether the directory was moved or restored, and the journal has not yet saved the members' confirmation. */
   readonly isCopy: boolean;
   /** Whether the node was the only member at its start. Then nobody can know a newer copy. */
   readonly wasAlone: boolean;
-  /** Members that have accepted the node in a handshake. Unless the directory is a copy, only the first is listed. */
+  /** Members that have accepted the node in a handshake. Unless `isCopy` is set, one is enough and only one is kept. */
   readonly acceptedBy: readonly NodeId[];
   /** Whether the node has compared its round numbers with those of another member. */
   readonly hasComparedRounds: boolean;
@@ -84,14 +90,14 @@ export interface Evidence extends SavedTrust, Standing {
 /** Something that changes what a node may claim. */
 export type TrustEvent =
   /** The ring has changed. `isOtherCluster`: the node has just entered this cluster. */
-  | Standing & { readonly kind: "ring"; readonly isOtherCluster: boolean }
+  | PlaceInRing & { readonly kind: "ring"; readonly isOtherCluster: boolean }
   /** A member has accepted this node in a handshake. */
   | { readonly kind: "accepted"; readonly member: NodeId }
   /** Gossip has brought the round numbers of another member, and the node has compared them with its own. */
   | { readonly kind: "comparedRounds" }
   /** The node has adopted the latest round numbers. */
   | { readonly kind: "learnedRounds" }
-  /** The journal now says that the moved or restored directory is the newest copy. */
+  /** The journal has saved that all members have confirmed the moved or restored directory. */
   | { readonly kind: "settled" }
   /** A member remembers a start of this node that the journal lacks. */
   | { readonly kind: "forgotStart" }
@@ -111,7 +117,7 @@ export type TrustEvent =
 /** Returns the evidence at the start of a node. `hasRounds`: the journal has round numbers of this cluster. */
 export function atStart(
   saved: SavedTrust,
-  { hasRounds, ...found }: Standing & { readonly isCopy: boolean; readonly hasRounds: boolean },
+  { hasRounds, ...found }: PlaceInRing & { readonly isCopy: boolean; readonly hasRounds: boolean },
 ): Evidence {
   const wasAlone = found.others.length === 0;
   const rounds = saved.rounds === "sure" && !hasRounds && !wasAlone ? "new" : saved.rounds;
@@ -120,12 +126,12 @@ export function atStart(
 
 /** Returns the evidence after an event. Frequent events that change nothing return the same object. */
 export function after(known: Evidence, event: TrustEvent): Evidence {
-  // The store has not yet heard that the directory is an older copy, so its good news is out of date.
+  // After an older copy was noticed, ignore what the store regains until it has marked all its partitions.
   const isStoreBehind = known.outdated === "all";
   switch (event.kind) {
     case "ring": {
-      const { others, isJoining, isOtherCluster } = event;
-      return { ...known, others, isJoining, rounds: isOtherCluster ? "new" : known.rounds };
+      const { others, gone, isJoining, isOtherCluster } = event;
+      return { ...known, others, gone, isJoining, rounds: isOtherCluster ? "new" : known.rounds };
     }
     case "accepted": {
       const isNews = known.isCopy ? !known.acceptedBy.includes(event.member) : known.acceptedBy.length === 0;
@@ -159,7 +165,7 @@ export function after(known: Evidence, event: TrustEvent): Evidence {
 /** Decides what a node may claim. */
 export function trustOf(known: Evidence): Trust {
   const { remembersVotes, isCopy, missing, outdated, rounds, others } = known;
-  const isConfirmed = isNewest(known) && outdated !== "all";
+  const isConfirmed = isChecked(known) && outdated !== "all";
   const knowsCollected = rounds === "sure" || others.length === 0;
   return {
     mayVote: remembersVotes && !isCopy,
@@ -168,7 +174,7 @@ export function trustOf(known: Evidence): Trust {
     isConfirmed,
     knowsCollected,
     isLearningRounds: rounds !== "sure",
-    // A node that has just joined accepts objects at once: it has promised nothing about tombstones yet.
+    // A node that has just joined accepts objects at once: it has not yet promised to refuse those of old rounds.
     mayTake: isConfirmed && (knowsCollected || rounds === "new"),
   };
 }
@@ -177,10 +183,19 @@ export function trustOf(known: Evidence): Trust {
  * Whether the members had the chance to notice an older copy. A handshake reveals a missing start, and gossip reveals
  * a missed round. One handshake is enough, unless the directory was moved or restored: then all members must accept it.
  */
-export function isNewest({ others, isCopy, wasAlone, acceptedBy, hasComparedRounds }: Evidence): boolean {
-  if (others.length === 0 || wasAlone && !isCopy) return true;
-  return hasComparedRounds &&
-    (isCopy ? others.every((id) => acceptedBy.includes(id)) : acceptedBy.length > 0);
+export function isChecked(known: Evidence): boolean {
+  const { others, gone, isCopy, wasAlone, acceptedBy, hasComparedRounds } = known;
+  const asked = others.filter((id) => !gone.includes(id));
+  if (asked.length === 0 || wasAlone && !isCopy) return true;
+  return hasComparedRounds && (isCopy ? asked.every((id) => acceptedBy.includes(id)) : acceptedBy.length > 0);
+}
+
+/**
+ * Returns the trust of a backup that is restored as part of a new cluster. No member of this cluster has newer votes,
+ * rounds or data. `wasComplete`: the node had all acknowledged writes when the backup was made.
+ */
+export function inNewCluster(wasComplete: boolean): SavedTrust {
+  return wasComplete ? FULL_TRUST : { ...NO_TRUST, remembersVotes: true, rounds: "sure" };
 }
 
 /** Which writes a store may lack, and which of its partitions may be outdated. */

@@ -1,7 +1,7 @@
 /** Holds the trust of a running node, and saves it in the journal. All decisions are in `trust.ts`. */
 
 import type { Fact, NodeJournal } from "./node_journal.ts";
-import { after, type Evidence, isNewest, type Trust, type TrustEvent, trustOf } from "./trust.ts";
+import { after, type Evidence, isChecked, type Trust, type TrustEvent, trustOf } from "./trust.ts";
 import { trustRecord } from "./trust_record.ts";
 
 export class TrustKeeper {
@@ -12,7 +12,7 @@ export class TrustKeeper {
   #evidence: Evidence;
   /** The last write of the record; null if there was none, or if it failed. */
   #saving: Promise<void> | null = null;
-  /** Values that must be on disk no later than the trust that relies on them, and that are not durable yet. */
+  /** Round numbers and store ids that are not durable yet. The trust relies on them, so it is never saved first. */
   readonly #unsaved = new Map<string, Uint8Array>();
   #isSettling = false;
 
@@ -47,9 +47,9 @@ export class TrustKeeper {
     return saving;
   }
 
-  /** Saves that a moved or restored directory is the newest copy, as soon as all members have confirmed this. */
+  /** Saves that all members have confirmed a moved or restored directory. After a failure, the next event retries. */
   #settle(): void {
-    if (this.#isSettling || !this.#evidence.isCopy || !isNewest(this.#evidence)) return;
+    if (this.#isSettling || !this.#evidence.isCopy || !isChecked(this.#evidence)) return;
     this.#isSettling = true;
     this.journal.settle().then(() => void this.note({ kind: "settled" }), () => this.#isSettling = false);
   }

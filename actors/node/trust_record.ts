@@ -15,7 +15,7 @@ const VOTES_VALUES = [true, false] as const;
 const MISSING_VALUES = ["nothing", "any", "last"] as const;
 const ROUNDS_VALUES = ["sure", "doubted", "new"] as const;
 const partitionList = array(null, u16);
-/** This is not a valid list of partitions, and stands for all of them. */
+/** Stands for all partitions. No real list has a length of one byte. */
 const ALL = Uint8Array.of(1);
 
 /** Returns the whole record. The caller saves it with one call of `NodeJournal.setAll`. */

@@ -17,7 +17,7 @@ import {
 import { TrustKeeper } from "./trust_keeper.ts";
 import { savedTrust, trustRecord } from "./trust_record.ts";
 
-const FOUND = { others: ["a", "b"], isJoining: false, isCopy: false, hasRounds: true };
+const FOUND = { others: ["a", "b"], gone: [], isJoining: false, isCopy: false, hasRounds: true };
 const COMPARED = { kind: "comparedRounds" } as const;
 const accepted = (member: string) => ({ kind: "accepted", member }) as const;
 const trustAfter = (known: Evidence, ...events: TrustEvent[]) => trustOf(events.reduce(after, known));
@@ -43,7 +43,7 @@ Deno.test("trust: a node serves data only after a handshake and after gossip, un
     true,
   ]);
   const ring = (...others: string[]) =>
-    ({ kind: "ring", others, isJoining: false, isOtherCluster: false }) as const;
+    ({ kind: "ring", others, gone: [], isJoining: false, isOtherCluster: false }) as const;
   assert(trustAfter(started, ring()).isConfirmed, "all other members were removed");
   assert(
     trustAfter(atStart(FULL_TRUST, { ...FOUND, others: [] }), ring("a")).isConfirmed,
@@ -91,7 +91,13 @@ Deno.test("trust: good news from a store that has not yet heard of the older cop
 });
 
 Deno.test("trust: a joining node that has missed a round keeps its vote, but not if it has forgotten a start", () => {
-  const joining = after(CONFIRMED, { kind: "ring", others: ["a"], isJoining: true, isOtherCluster: false });
+  const joining = after(CONFIRMED, {
+    kind: "ring",
+    others: ["a"],
+    gone: [],
+    isJoining: true,
+    isOtherCluster: false,
+  });
   assert(trustAfter(joining, { kind: "missedRound" }).mayVote);
   assert(!trustAfter(joining, { kind: "forgotStart" }, { kind: "missedRound" }).mayVote);
 });
@@ -102,7 +108,7 @@ Deno.test("trust: a node without the rounds of its cluster accepts objects, unle
     return [knowsCollected, mayTake];
   };
   const doubted = { ...FULL_TRUST, rounds: "doubted" } as const;
-  const entered = { kind: "ring", others: ["a"], isJoining: true, isOtherCluster: true } as const;
+  const entered = { kind: "ring", others: ["a"], gone: [], isJoining: true, isOtherCluster: true } as const;
   assertEquals(claims(atStart(FULL_TRUST, FOUND)), [true, true]);
   assertEquals(claims(atStart(FULL_TRUST, { ...FOUND, hasRounds: false })), [false, true]);
   assertEquals(claims(after(CONFIRMED, entered)), [false, true]);

@@ -8,6 +8,7 @@ import { TrustKeeper } from "../trust_keeper.ts";
 export const CONFIRMED: Evidence = {
   ...FULL_TRUST,
   others: ["other"],
+  gone: [],
   isJoining: false,
   isCopy: false,
   wasAlone: false,

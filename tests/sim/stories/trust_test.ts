@@ -1,0 +1,58 @@
+/** A node that doubts its data directory must not refuse requests for longer than necessary. */
+
+import { DiskError } from "../../../actors/runtime/environment.ts";
+import { assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { machine, onStage, statusOf } from "../stage.ts";
+import { isAtRest } from "./under_load.ts";
+
+Deno.test("a node that was cut off at its start serves as soon as it connects, even if gossip is rare", () =>
+  onStage({ nodes: 3, node: { heartbeat: { interval: 60_000 } } }, async ({ cluster, sleep, world }) => {
+    const client = await cluster.connect({ to: [0] });
+    await client.put("k", "v", { w: 3 });
+    await cluster.stop(1);
+    world.network.partition([machine(1)], [machine(0), machine(2)]);
+    await cluster.start(1);
+    await sleep(6_000);
+    world.heal();
+    await sleep(5_000);
+    assertEquals((await client.get("k", { r: 3 })).texts(), ["v"]);
+  }));
+
+for (const command of ["replace", "forceRemove"] as const) {
+  Deno.test(`${command} of a dead member finishes although a moved directory waits for its confirmation`, () =>
+    onStage({ nodes: 5 }, async (stage) => {
+      const { cluster, sleep, until, world } = stage;
+      const client = await cluster.connect({ to: [0] });
+      for (let n = 0; n < 40; n++) await client.put(`k${n}`, "v", { w: 3 });
+      const { id } = cluster.node(4);
+      cluster.kill(4);
+      cluster.kill(2);
+      const disk = world.disk(machine(2));
+      disk.restore(disk.snapshot());
+      await cluster.start(2);
+      await sleep(20_000);
+      const terms = { timeoutMs: 40_000 };
+      if (command === "replace") {
+        await cluster.start(5);
+        const joiner = await cluster.connect({ to: [5] });
+        await joiner.admin("replace", { known: cluster.node(0).address, old: id }, terms);
+      } else await client.admin("forceRemove", { id }, terms);
+      await until(() => isAtRest(client, command === "replace" ? 5 : 4));
+      await until(async () => (await statusOf(stage, 2)).state === "serving");
+    }));
+}
+
+Deno.test("an intact store restarts although the node's journal refuses writes", () =>
+  onStage({ nodes: 3 }, async ({ cluster, sleep, world }) => {
+    const client = await cluster.connect({ to: [0] });
+    await client.put("k", "v", { w: 3 });
+    await sleep(2_000);
+    const disk = world.disk(machine(1));
+    disk.beforeEach = (operation, path) => {
+      if (operation === "write" && path.includes("/node/")) throw new DiskError("io", path, "planted");
+    };
+    cluster.node(1).crash("replica_store");
+    await sleep(30_000);
+    assertEquals((await client.get("k", { r: 3 })).texts(), ["v"]);
+    disk.beforeEach = null;
+  }));
