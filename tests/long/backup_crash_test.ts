@@ -20,7 +20,7 @@ import type { NodeJournal } from "../../actors/node/node_journal.ts";
 import { backUp, clearSnapshot } from "../../actors/node/backup.ts";
 import { missingFrom, readManifest } from "../../actors/node/backup_manifest.ts";
 import { filesBelow, removeTree } from "../../actors/node/directories.ts";
-import { beginCluster, openJournal, ringOf } from "../../actors/node/data_directory.ts";
+import { openJournal, ringOf } from "../../actors/node/data_directory.ts";
 import { type Settings, settingsOf } from "../../actors/node/options.ts";
 import { Refused } from "../../actors/node/offline/directory.ts";
 import { planRestore, restore } from "../../actors/node/offline/restore.ts";
@@ -409,21 +409,4 @@ Deno.test("FORMAT.md: the worked example of a backup's file list can be read", (
     "backup/memory/0000000001.log",
     "backup/node/0000000001.log",
   ]);
-});
-
-Deno.test("a restored node may not vote on ring changes if a member knows that the original node restarted after the backup", async () => {
-  const machine = new Machine("memory");
-  await machine.settle((async () => {
-    await machine.withBackup();
-    const { environment } = machine;
-    await restore(environment, { backup: "/backup", path: "again", wholeCluster: true }, ignore);
-    const { journal, store } = await machine.open("again");
-    await journal.outlive({ startNumber: 9, bootId: "0".repeat(16) });
-    assertEquals(savedTrust(journal).remembersVotes, false);
-    await store.close();
-    await journal.close();
-    await beginCluster("again", environment);
-    removeTree(environment.disk, "again");
-    assertEquals(environment.disk.exists("again"), false);
-  })());
 });

@@ -25,6 +25,9 @@ export const FOLDERS = [
   "actors/repair",
   "actors/ring_manager",
   "actors/gossiper",
+  "actors/node/trust",
+  "actors/node/trust_keeper",
+  "actors/node/trust_record",
 ] as const;
 
 /** The folder of {@link FOLDERS} to which a file belongs; undefined for tests and for all other files. */

@@ -230,6 +230,9 @@ Deno.test("FAULTS 50: after a disk rollback, a node does not vote on ring change
     }, { timeoutMs: 8_000 }).catch((error: Error) => error);
     assertMatch(JSON.stringify(outcome), /these do not: node3.invalid:3003/);
     assert(asked.includes(cluster.node(0).id) && !asked.includes(cluster.node(2).id));
+    cluster.kill(2, { power: true });
+    await cluster.start(2);
+    assert(!(await statusOf(stage, 2)).votes, "the journal has saved the doubt");
   });
 });
 
