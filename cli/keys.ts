@@ -1,4 +1,7 @@
-/** Reads secrets and certificates from files or environment variables. Flags would expose them to all local users. */
+/**
+ * Reads secrets and certificates from files or environment variables. They are never given on the command line, because
+ * all local users can see it.
+ */
 
 import { LIMITS } from "../actors/runtime/limits.ts";
 import type { Log } from "../actors/runtime/environment.ts";
@@ -56,7 +59,7 @@ function readUser(content: string, source: string): ConnectOptions {
   try {
     return shape(record({ user: string, password: string, authority: string }), JSON.parse(content));
   } catch {
-    // Do not include the cause: it may show a part of the secret.
+    // Do not include the parser's error message: it may show a part of the password.
     throw new Error(`${source}: expected a file that "denamo user add" has written`);
   }
 }

@@ -66,7 +66,7 @@ export class LocalNode {
     });
   }
 
-  /** Resolves when the node prints that it is serving. Probing the port could reach another program instead. */
+  /** Resolves when the node prints that it is serving. The port is not probed, because another program may use it. */
   async ready(): Promise<void> {
     const deadline = performance.now() + PATIENCE_MS;
     while (!this.#isServing) {
@@ -177,7 +177,7 @@ export async function settled(
   };
   for (const node of nodes) {
     while (node.isRunning) {
-      // A failed request is tried again, because a node that stops closes its port before its process ends.
+      // Retry a failed request. The node may be stopping: its port is then closed, but its process still runs.
       const problem = await problemAt(node.address).catch(reasonOf);
       if (problem === null) break;
       if (performance.now() > deadline) throw new Error(`${node.name} is not ready: ${problem}`);

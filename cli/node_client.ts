@@ -10,7 +10,7 @@ export type NodeClient = Pick<
   | ("submitGet" | "submitPut")
 >;
 
-/** The suffix of the error message that says that no node was contacted because the credentials were unreadable. */
+/** If the credentials are unreadable, the error message ends with the node's address and this text. */
 export const NOT_ASKED = "was not contacted";
 
 export async function connectTo(

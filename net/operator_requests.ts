@@ -23,7 +23,7 @@ export interface OperatorRequest {
   /** Returns false if a user was changed or removed after logging in. */
   readonly isCurrent: (user: User) => boolean;
   readonly kind: string;
-  /** The body, which is not checked yet. */
+  /** The body of the request. It is not validated yet. */
   readonly body: unknown;
   readonly timeoutMs: number;
 }

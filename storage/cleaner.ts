@@ -31,7 +31,7 @@ export interface CleanerOptions extends JournalOptions {
   readonly pace?: Pace;
 }
 
-/** The owner of a log. It knows which records are live. */
+/** The storage engine whose log is cleaned. It knows which records are live. */
 export interface Cleanable {
   /** Bytes of the log that no live key needs. */
   deadBytes(): number;
@@ -118,7 +118,7 @@ export class Cleaner {
     onProgress(1);
   }
 
-  /** Wait until the rate limit `pace` allows `copiedBytes`. Ignore the limit while over 75% of the log is garbage. */
+  /** Wait until the rate limit allows copying `copiedBytes`. Do not wait while over 75% of the log is garbage. */
   async #pause(copiedBytes: number): Promise<void> {
     const { pace, clock } = this.#options;
     const isPressing = () => this.#owner.deadBytes() * 4 > this.#journal.sizeBytes * 3;

@@ -78,7 +78,7 @@ export function replayRecord({ type, payload, segment }: JournalRecord, keys: Re
     at = change.end;
   }
   for (const { partition, key, record } of changes) {
-    // Copy large records: the key index would keep a reference to them, but `payload` is reused after this call.
+    // Copy large records, because the key index keeps them without a copy, and the caller reuses `payload`.
     const isLarge = record !== null && record.length >= LARGE_BYTES;
     keys.apply({ partition, key, record: isLarge ? record.slice() : record }, segment);
   }

@@ -27,7 +27,7 @@ export interface AccessOptions {
   readonly members: () => readonly NodeId[];
   /** The saved table of users; null if there is none. */
   readonly saved: Uint8Array | null;
-  /** Resolves to true once the table is durable, and to false if the disk does not accept it. */
+  /** Saves the table of users. Resolves to true once it is durable, and to false if the disk write fails. */
   readonly save: (users: Uint8Array) => Promise<boolean>;
   readonly passwords: Passwords;
   /** The certificate of the authority that signs the nodes' certificates, as PEM text. Null if there is none. */
@@ -39,7 +39,7 @@ export class Access {
   bytes: Uint8Array;
   /** A checksum of the table of users, to compare it with the tables of other members. */
   digest: number;
-  /** Maps each other member to the last time when it had the same table as this node. */
+  /** Maps each other member to the last time when it had the same table of users as this node. */
   readonly agreedMs = new Map<NodeId, number>();
 
   constructor(readonly options: AccessOptions) {
@@ -48,7 +48,7 @@ export class Access {
     this.digest = crc32c(this.bytes);
   }
 
-  /** Merge newer records into the table. Resolves to false if they cannot be made durable. */
+  /** Merge newer user records into the table of users. Resolves to false if they cannot be made durable. */
   async learn(users: Users): Promise<boolean> {
     while (true) {
       const before = this.users;

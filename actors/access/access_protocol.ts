@@ -38,7 +38,7 @@ export const ACCESS_MESSAGES = {
     body: record({ digest: nullable(integer(0, 0xffff_ffff)) }),
     reply: record({ users: nullable(users) }),
   },
-  /** Merge newer records into this member's table. `isSaved` says whether the merged table is durable. */
+  /** Merge newer user records into this member's table of users. `isSaved`: the merged table is durable. */
   write: { body: record({ users }), reply: record({ isSaved: flag }) },
 };
 

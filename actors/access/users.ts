@@ -25,7 +25,7 @@ export type User = {
   readonly prefixes: readonly string[];
   /** The salted hash of the password; empty if the user was removed. */
   readonly verifier: string;
-  /** Grows with each change. When tables are merged, the record with the higher version wins. */
+  /** Grows with each change to the user. If two members have different records of a user, the higher version wins. */
   readonly version: number;
   /** A tie-breaker: 8 random bytes as hex. If two records have the same version, the greater `stamp` wins. */
   readonly stamp: string;
@@ -66,7 +66,7 @@ export function mayDo({ role, prefixes }: User, needed: Role, key?: Uint8Array):
     prefixes.some((prefix) => encodeUtf8(prefix).every((byte, at) => key[at] === byte));
 }
 
-/** Encodes equal tables as equal bytes, so that members can compare checksums. */
+/** Encodes all users. Equal sets of users give equal bytes, so that members can compare them by checksum. */
 export function encodeUsers(users: Users): Uint8Array {
   const sorted = [...users.values()].sort((a, b) => a.name < b.name ? -1 : 1);
   return encodeMsgpack(sorted.map((user) => shape(USER, user))); // `shape` puts the fields in a fixed order

@@ -47,7 +47,7 @@ export interface CoordinatorOptions {
   readonly conflicts: ConflictPolicy;
   /** The time that the members agree on, in milliseconds since the Unix epoch; null while it is unknown. */
   readonly wallMs: () => number | null;
-  /** Called when the number of reachable members changes. Below `needed`, this node can neither read nor write keys. */
+  /** Called when the number of reachable members changes. If `reached` < `needed`, reads and writes here fail. */
   readonly onReach: (reached: number, needed: number) => void;
   /**
    * Tombstones are garbage-collected in numbered rounds. This node refuses objects that were read or created before the
@@ -61,7 +61,7 @@ export interface CoordinatorOptions {
 
 /** The time between two checks of the deadlines, while requests are under way. */
 const SWEEP_MS = 50;
-/** If the check of the deadlines is late by more than this, the process was suspended or busy. */
+/** If the periodic check of request deadlines runs more than this late, the process was suspended or busy. */
 const HELD_UP_MS = 200;
 
 const STORED: WriteAnswer = { ok: true };

@@ -48,7 +48,7 @@ export const FAILURE_CODES = [
   "timeout",
   /** Refused before any work was done, because the node has too much to do. Try again later. */
   "overloaded",
-  /** The context is damaged, or belongs to another key or cluster. */
+  /** The causal context that the client sent is damaged, or belongs to another key or cluster. */
   "bad-context",
   /** The key, the value, or the object with all siblings is larger than allowed. */
   "too-large",
@@ -62,7 +62,7 @@ export const FAILURE_CODES = [
   "unavailable",
   /** This node is stopping. The listener refuses the request before anything is done. Ask another node. */
   "stopping",
-  /** The user does not have the right to do this. The listener refuses the request before anything is done. */
+  /** The user has no right to make this request. The listener refuses it before anything is done. */
   "forbidden",
   /** An increment is impossible: the value or the amount is not a number, or the sum would be too large. */
   "not-a-number",
@@ -120,7 +120,7 @@ export interface Origin {
 
 /** The fields that the coordinator gets with every request, in addition to the request's body. */
 interface Received extends Origin, Traced {
-  /** Whether to wait until the deadline for nodes that do not answer. By default, they are given up after a second. */
+  /** Whether to wait until the deadline for nodes that do not answer. By default, the wait ends after a second. */
   readonly patient?: boolean;
   /** The time at which the sender stops waiting, on the local monotonic clock. */
   readonly deadline: number;
@@ -181,7 +181,7 @@ export const putBody = struct({
   requestId: hex(16),
   /** The CRC-32C of `value`; 0 for a delete. */
   crc32c: u32,
-  /** The value expires after this many milliseconds. If absent, `expiresMs` decides. */
+  /** The value expires after this many milliseconds. If absent, the value expires at `expiresMs`, or never. */
   ttlMs: optional(
     64,
     checked(u64, (ms) => ms >= 1 && ms <= LIMITS.ttlMs, `a time to live that is not 1 to ${LIMITS.ttlMs} ms`),
@@ -204,7 +204,9 @@ export const putBody = struct({
 
 export const getSuccess = published<GetSuccess>()(struct({
   ok: constant(true),
-  /** The time of the latest delete is not sent. Only the Redis port needs it, and that port is in the same process. */
+  /**
+   * `goneMs`, the time of the key's latest delete, is not encoded: only the Redis port in the same process needs it.
+   */
   goneMs: constant<number | undefined>(undefined),
   context: sized(u32),
   values: array(
@@ -239,7 +241,7 @@ export type OriginProtocol = {
 export type PortProtocol = OriginProtocol & {
   /** The node is stopping: accept nothing more. The reply is the number of answers that clients still wait for. */
   drain: [Record<never, never>, { waiting: number }];
-  /** The coordinator has crashed, and has lost its requests. Answer them with a failure. */
+  /** The coordinator has crashed, and has lost its requests. The receiver must answer them with a failure. */
   abandoned: [Record<never, never>, void];
 };
 
@@ -288,7 +290,7 @@ export interface CoordinatorStatus {
   readonly failovers: number;
   /** How many stale replicas got the merged object after a read. */
   readonly readRepairs: number;
-  /** How many stale replicas were not repaired after a read, because the background budget was spent or paused. */
+  /** How many read repairs were skipped, because background work had reached its rate limit or was paused. */
   readonly repairsLeft: number;
   /** Objects that were sent to stand-ins, to be kept as hints. */
   readonly hinted: number;

@@ -39,7 +39,7 @@ function healthyStandIns({ nodes, place: { others, standIns }, terms: { sloppy }
   return sloppy && others.length === 0 ? standIns.filter((id) => !nodes.isDown(id)) : [];
 }
 
-/** How long another node may take to create a version. The time to transfer the value is added. */
+/** How long another node may take to create the version of a write, not counting the time to transfer the value. */
 const ATTEMPT_MS = 400;
 /** Replaces `ATTEMPT_MS` if the other node answers no messages at all, and so is probably down. */
 const SILENT_ATTEMPT_MS = 150;

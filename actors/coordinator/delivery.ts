@@ -66,7 +66,7 @@ export class DeliveryUnderWay {
     if (this.#silent.has(node)) this.#answer("failed");
   }
 
-  /** Sends the object again to the recipients that have not answered, if they have had enough time. */
+  /** Sends the object again to the recipients that have not answered, if the delay before a resend has passed. */
   onSweep(now: number): void {
     if (this.settled || !this.#resend.isDue(now)) return;
     for (const recipient of this.#silent) this.#send(recipient);

@@ -23,7 +23,7 @@ type Phase =
   | { readonly name: "reading" }
   /** The client has its answer. The read waits for slow replicas until `endsAt`. */
   | { readonly name: "lingering"; readonly endsAt: number }
-  /** Slow replicas have had enough time. */
+  /** The read is over, and no longer waits for slow replicas. */
   | { readonly name: "ended" };
 
 const READING: Phase = { name: "reading" };
@@ -68,7 +68,7 @@ export class GetUnderWay {
     return this.#phase !== READING;
   }
 
-  /** Whether the client has its answer, and all replicas that were asked have answered or had enough time. */
+  /** Whether the client has its answer, and the read no longer waits for any replica. */
   get settled(): boolean {
     return this.#phase === ENDED || this.answered && this.#read.isSettled;
   }
@@ -121,8 +121,8 @@ export class GetUnderWay {
     const { values, goneMs } = shownValues(conflicts, object, wallMs);
     const { key } = this.request;
     const context = encodeContext(seenIn(object), key, this.#read.place.ring.clusterId);
-    // `goneMs`, the time of a delete, hides older values. Omit it for an item, such as a hash field, because there a
-    // write must win over a concurrent delete.
+    // `goneMs` is the time of the latest delete. Redis clients see no value that was written before that time. Omit
+    // `goneMs` for an item, such as a hash field, because a write of an item must win over a concurrent delete.
     const isGoneShown = goneMs !== undefined && !isItemKey(key);
     this.#answer(isGoneShown ? { ok: true, values, context, goneMs } : { ok: true, values, context });
   }

@@ -30,9 +30,9 @@ export interface ReadTerms {
   readonly asksAll?: boolean;
 }
 
-/** A replica has at least this long to answer before others are asked, too. */
+/** The shortest time that a read waits for the first R replicas before it also asks the remaining ones. */
 const LATE_MS = 25;
-/** The longest wait before a read asks the remaining replicas. It leaves them time to answer before the read fails. */
+/** The longest wait before a read asks the remaining replicas, so that they can still answer before the read fails. */
 const LATEST_MS = LOST_MS / 4;
 const SILENT: ReadAnswer = { ok: false, code: "unavailable" };
 
@@ -40,7 +40,7 @@ export class KeyRead {
   readonly place: Place;
   readonly quorum: ReadQuorum;
   readonly askedAt: number;
-  /** Whether any node except this one has answered this read. The answer `unavailable` does not count. */
+  /** Whether another node has answered this read. The answer `unavailable` does not count. */
   isHeard = false;
   readonly #read: ReplicaRead;
   /** When to ask silent nodes again. Null until the read has taken `LATE_MS`. */

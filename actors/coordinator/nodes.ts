@@ -191,8 +191,8 @@ export class Nodes {
   }
 
   /**
-   * Whether a node counts as unreachable: it has answered nothing for `patienceMs` since it was asked. It counts as
-   * unreachable until its next answer.
+   * Whether a node counts as lost: it has answered nothing for `patienceMs` since it was asked. The node stays lost
+   * until its next answer.
    */
   isLost(node: NodeId, askedAt: number, patienceMs: number = LOST_MS): boolean {
     if (this.lost.has(node)) return true;
@@ -220,8 +220,8 @@ export class Nodes {
 
   /**
    * How long to wait for these nodes before a request is retried or sent to other nodes. The wait is a multiple of the
-   * fastest node's usual response time, so that an overloaded cluster does not get even more messages. It is at most
-   * half of the failure timeout `LOST_MS`, so that the next node still has time to answer.
+   * fastest node's usual response time. So an overloaded cluster, which answers slowly, gets fewer retries. The wait is
+   * at most half of the failure timeout `LOST_MS`, so that the next node still has time to answer.
    */
   patienceMs(nodes: readonly NodeId[]): number {
     let usualMs = Infinity;

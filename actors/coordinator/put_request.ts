@@ -57,7 +57,7 @@ type Phase =
   | Asking
   | { readonly name: "creating"; readonly work: Creation }
   | { readonly name: "catching-up"; readonly work: KeyRead }
-  /** `success`: the outcome for the client, once W replicas have the version. */
+  /** `success` is the answer that the client gets once W replicas have the version. */
   | { readonly name: "replicating"; readonly work: Replication; readonly success: PutOutcome }
   | { readonly name: "answered"; readonly work: null };
 interface Asking {
@@ -125,8 +125,8 @@ export class PutUnderWay {
     this.#standsInFor = isSelf && !replicas.includes(self)
       ? replicas.find((id) => nodes.isDown(id)) ?? replicas[0]!
       : null;
-    // A `replace` write overwrites all existing versions. This node reads them before it forwards the write. If the
-    // receiving node read them instead, a write that was delayed on the network would also overwrite later writes.
+    // A `replace` write overwrites all existing versions. This node reads those versions before it forwards the write.
+    // If the receiving node read them, a write that was delayed on the network would also overwrite later writes.
     const isAlone = recipients.length === 1 && recipients[0] === self;
     const asksForContext = this.request.replace && !isAlone;
     if (asksForContext || isSelf && (this.#isAgain || isCutOff(this))) this.#ask(coordinator);
@@ -286,7 +286,7 @@ export class PutUnderWay {
     this.#conclude();
   }
 
-  /** Goes on to the next phase if the answers allow it. */
+  /** Moves the write to its next phase if the current phase has ended. */
   #conclude(): void {
     const phase = this.#phase;
     if (phase.name === "asking") this.#endQuestion(phase);
@@ -342,7 +342,7 @@ export class PutUnderWay {
     const needed = this.terms.r;
     this.#lastFailure = { ok: false, code: "quorum-unmet", message, definite: true, answered, needed };
     if (isMade || this.request.replace) return this.#giveUp();
-    // Do not ask the silent nodes to create the version: they would not answer, either.
+    // Do not ask a replica that ignored the read to create the version: it would ignore that request, too.
     this.tried.push(...this.place.replicas.filter((node) => question.isLost(node)));
     this.#tryNext();
   }
@@ -379,7 +379,10 @@ export class PutUnderWay {
     this.#endCatchUp(work);
   }
 
-  /** Once all replicas have answered or timed out, stores the merge of their objects and creates the new version. */
+  /**
+   * Ends the phase `catching-up` when the replicas have answered or the wait is over. Stores the merge of their
+   * objects, and creates the new version.
+   */
   #endCatchUp(read: KeyRead): void {
     const { self } = this.nodes;
     // If no other replica answers, this node may be cut off and unable to get W acknowledgements. Then another node

@@ -33,7 +33,7 @@ export interface QuorumOptions {
   readonly replicas: readonly NodeId[];
 }
 
-/** A stale replica, and the merge of all answers, which must be sent to it. */
+/** A read repair: a stale replica, and the object to send to it. The object is the merge of all answers. */
 export interface Repair {
   readonly replica: NodeId;
   readonly object: EncodedObject;
@@ -80,7 +80,7 @@ export class ReadQuorum {
   #heard = 0;
   #counted = 0;
   #merged: Held | null = null;
-  /** The lowest stamp of the merged objects. Stamps are explained in `actors/replica_store/collection_rounds.ts`. */
+  /** The earliest round of tombstone collection in which a merged object was read (see `collection_rounds.ts`). */
   stamp = Infinity;
 
   /** Creates a quorum that has no answers yet. @throws {RangeError} when `needed` is less than 1. */
@@ -95,7 +95,7 @@ export class ReadQuorum {
     this.#asked = [...this.#asked, ...standIns];
   }
 
-  /** Marks a replica as probably down, so that a hint may count in its place. */
+  /** Marks a replica as probably down, so that a stand-in with a hint for the key may count in its place. */
   doubt(replica: NodeId): void {
     this.#doubted = [...this.#doubted, replica];
   }
@@ -111,7 +111,7 @@ export class ReadQuorum {
     if (answer.ok && finding !== "unreadable") this.#counted++;
   }
 
-  /** How many replicas succeeded, plus the hints that may count in place of other replicas. */
+  /** How many replicas answered successfully, plus how many stand-ins answered with a hint for the key. */
   get answered(): number {
     const hints = this.#findings.slice(this.#replicas.length).filter((finding) =>
       typeof finding === "object"
@@ -131,7 +131,7 @@ export class ReadQuorum {
     return this.possible(isLost) < this.#needed;
   }
 
-  /** How many replicas have answered or may still answer. Hints may count in place of replicas. */
+  /** The most answers that can still count for the quorum: those counted so far, plus those still expected. */
   possible(isLost: (node: NodeId) => boolean = () => false): number {
     let possible = this.answered;
     for (let index = 0; index < this.#asked.length; index++) {
@@ -149,7 +149,7 @@ export class ReadQuorum {
     return this.#asked.slice(first).filter((_, index) => this.#findings[first + index] === undefined);
   }
 
-  /** Whether all replicas have answered, apart from those that were not asked yet. `unasked` is how many those are. */
+  /** Whether every replica that was asked has answered. `unasked` is the number of replicas that were not asked yet. */
   settled(unasked = 0): boolean {
     return this.#heard + unasked === this.#replicas.length;
   }

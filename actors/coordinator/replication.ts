@@ -28,7 +28,7 @@ interface ReplicationOptions {
   readonly span: OpenSpan | undefined;
 }
 
-/** If a write is still waiting after this time, the coordinator begins to check whether it can still reach W. */
+/** After a write has waited this long, the coordinator starts checking whether W acknowledgements are possible. */
 const LATE_MS = 100;
 const UNSENT: WriteAnswer = { ok: false, code: "unavailable", definite: true };
 const LOST: WriteAnswer = { ok: false, code: "unavailable", definite: false };
@@ -40,7 +40,7 @@ export class Replication {
   /** When to send the object to silent nodes again. Null until the write has taken `LATE_MS`. */
   #resend: Resend | null = null;
   readonly #sentAt: number;
-  /** False once a node is unreachable, is late or has refused. Until then, `outcome` does not check for failure. */
+  /** True until a node is unreachable, is late or has refused. While true, `outcome` skips the check for failure. */
   #isHopeful: boolean;
 
   constructor(
@@ -92,8 +92,8 @@ export class Replication {
   }
 
   /**
-   * Called when the connection to a node is lost. The node may have stored the object all the same. Also called when
-   * this node's own store has lost data. It may have had the only copy, so its acknowledgement no longer counts.
+   * Called when the connection to a node is lost. That node may have stored the object nevertheless. Also called for
+   * this node when its store has lost data. The store's acknowledgement then no longer counts: the object may be gone.
    */
   onPeerLost(node: NodeId): void {
     if (node === this.nodes.self) this.quorum.forget(node);

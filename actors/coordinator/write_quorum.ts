@@ -180,7 +180,7 @@ export class WriteQuorum {
     );
   }
 
-  /** Whether every quorum has enough replicas for which `isSuch` returns true. */
+  /** Whether each list of owners has at least its `needed` number of replicas that satisfy the predicate `isSuch`. */
   #isMet(isSuch: (replica: NodeId) => boolean): boolean {
     for (const { needed, replicas } of this.#quorums) {
       let count = 0;

@@ -18,9 +18,9 @@ import {
 import { ADDED, type Version } from "../runtime/protocol_version.ts";
 
 export const processStart = struct({
-  /** At least 1. It grows each time the node starts, and is saved in the node's journal. */
+  /** Counts the starts of the node's process, from 1. The node saves this number in its journal. */
   startNumber: u32,
-  /** Random, drawn when the process starts. */
+  /** A random id that the process chooses when it starts. */
   bootId: hex(8),
 });
 export type ProcessStart = LaidOut<typeof processStart>;
@@ -47,7 +47,7 @@ export type Facts = LaidOut<typeof facts>;
 /** Identifies a node in a handshake. */
 export type Introduction = ProcessStart & Pick<Facts, "nodeId" | "pastBootIds">;
 
-/** The facts that a node needs for a handshake. They are read anew each time, because a join changes them. */
+/** The data that this node needs for a handshake. Each handshake reads it anew, because a join changes it. */
 export interface NodeFacts extends Facts {
   /** The newest protocol version that this node speaks. */
   readonly version: Version;

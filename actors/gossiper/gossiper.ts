@@ -21,7 +21,7 @@ import { decodeGossip, encodeGossip } from "./gossip_codec.ts";
 import type { GossiperProtocol } from "./gossiper_protocol.ts";
 import { type Gossip, isBehind } from "./rumour.ts";
 
-/** When the ring changes, at most this many new members get gossip at once. The others get it in later rounds. */
+/** When the ring changes, this node gossips at once to at most this many new members. The others get gossip later. */
 const MOST_GREETED = 64;
 
 /** Logged if two nodes have different rings with the same epoch. The simulator treats this message as a failure. */
@@ -107,12 +107,15 @@ class Gossiper {
     this.ring = ring;
     this.options.clocks.setMembers(ids);
     const newcomers = this.membership.setRing(ringDigest(ring), ids, this.#now());
-    // New members get gossip at once, because it carries this node's time. They need the time to write expiring values.
+    // Gossip to new members at once. Gossip carries this node's clock time, which they need to compute expiry times.
     if (this.membership.isFenced) return;
     for (const id of newcomers.slice(0, MOST_GREETED)) this.#send(id, this.membership.greet(id));
   }
 
-  /** The node serves no data until it has heard gossip. So it asks for gossip now, and not in the next round. */
+  /**
+   * Called when a member accepts this node's handshake. A starting node serves no data until gossip has shown whether
+   * its disk is an older copy. So the node asks this member for gossip at once.
+   */
   #onAccepted(member: NodeId): void {
     if (this.options.trust.now.isConfirmed || this.membership.isFenced) return;
     this.#send(member, this.membership.greet(member));

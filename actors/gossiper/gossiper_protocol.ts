@@ -8,7 +8,7 @@ import { bytes, flag, integer, list, optional, type ProtocolOf, record } from ".
 export const GOSSIPER_MESSAGES = {
   gossip: {
     body: record({
-      /** Encoded by `gossip_codec.ts`. */
+      /** The gossip about the members, encoded by `gossip_codec.ts`. */
       message: bytes(GOSSIP_BYTES),
       /** The time on the sender's clock. */
       wallMs: integer(0),

@@ -84,7 +84,7 @@ export function untilNextRoundMs(intervalMs: number, random: Random): number {
 
 /** One node's view of the other members. Callers pass the time, in milliseconds of a monotonic clock. */
 export class Membership {
-  /** Whether another process uses this node's id. Then this process must stop. */
+  /** True if another running process uses this node's id. In that case this process must stop. */
   isFenced = false;
   readonly #peers = new Map<NodeId, Peer>();
   #self: Rumour;
@@ -105,7 +105,7 @@ export class Membership {
     this.#self = { node, startNumber, boot, incarnation: 0, heartbeat: 0, liveness: "alive" };
   }
 
-  /** Another process that has this node's id and the same or a higher restart count. Null if none is known. */
+  /** The latest start of another process with this node's id. Null unless its start number is at least this node's. */
   get laterStart(): ProcessStart | null {
     const [latest] = [...this.#outlived].sort(([, a], [, b]) => b - a);
     return latest && latest[1] >= this.#self.startNumber
@@ -117,12 +117,12 @@ export class Membership {
     if (startNumber > this.#self.startNumber) this.#self = { ...this.#self, startNumber, incarnation: 0 };
   }
 
-  /** Null if the node is not a member. New members count as alive. */
+  /** Returns whether a member is alive, suspect or down; null if the node is no member. New members count as alive. */
   liveness(node: NodeId): Liveness | null {
     return node === this.options.self ? "alive" : this.#peers.get(node)?.rumour.liveness ?? null;
   }
 
-  /** Called when the ring has changed. Returns the new members. */
+  /** Called when the ring has changed. Returns the members that were added. */
   setRing(digest: RingDigest, members: readonly NodeId[], nowMs: number): readonly NodeId[] {
     this.#attend(nowMs);
     this.#digest = digest;
@@ -134,7 +134,7 @@ export class Membership {
       this.#recent.delete(peer);
     }
     const { self, intervalMs, fanout } = this.options;
-    // News of a member arrives about once per round, or less often if one message cannot report all members.
+    // Gossip brings news of a member about once per round, or less often if one message cannot report all members.
     const expectedMs = intervalMs * (1 + members.length / (2 * fanout * MOST_RUMOURS));
     const options = { expectedMs, floorMs: FLOOR_ROUNDS * intervalMs, threshold: THRESHOLD };
     const newcomers = members.filter((node) => node !== self && !this.#peers.has(node));
@@ -153,7 +153,7 @@ export class Membership {
     return newcomers;
   }
 
-  /** Starts a gossip round. `silentMs`: how long a member has sent nothing at all, not even data. */
+  /** Starts a gossip round. `silentMs` returns the time since a member's last message of any kind, not only gossip. */
   tick(nowMs: number, silentMs: (node: NodeId) => number = () => Infinity): Round {
     this.#attend(nowMs);
     if (this.isFenced) return { sends: [], changes: [] };

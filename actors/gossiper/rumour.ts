@@ -14,11 +14,11 @@ const LIVENESS: readonly Liveness[] = ["alive", "suspect", "down"];
 
 const rumour = struct({
   node: hex(16),
-  /** It grows each time the member's process starts. */
+  /** A number that grows each time the member's process starts. */
   startNumber: checked(u32, (number) => number > 0, "a start number of 0"),
   /** The boot id: random, drawn when the member's process starts. */
   boot: hex(8),
-  /** The member itself raises this number to refute a suspicion. */
+  /** The member itself raises this number to refute a rumour that it is suspect or down. */
   incarnation: u32,
   /** The member itself raises this number in every gossip round. */
   heartbeat: u64,

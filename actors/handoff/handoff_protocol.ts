@@ -47,8 +47,8 @@ export type HintStoreProtocol = ProtocolOf<typeof HINT_STORE_MESSAGES> & {
   /** Delete hints, unless they have changed since they were read. Never sent to a peer. */
   discard: [{ target: NodeId; hints: readonly Hint[]; isOutdated: boolean }, void];
   /**
-   * From now on, refuse hints from before this round of tombstone collection. `isClosed` is false if the store
-   * still has such old hints. Never sent to a peer.
+   * From now on, refuse hints that were sent before round number `round` of tombstone garbage collection. `isClosed` is
+   * false if the store still has such old hints. Never sent to a peer.
    */
   close: [{ round: number }, { isClosed: boolean }];
   describe: [Record<never, never>, HintStoreStatus];
@@ -81,13 +81,13 @@ export type HintStoreStatus = {
   readonly targets: readonly HintTarget[];
   readonly taken: number;
   readonly delivered: number;
-  /** Hints that were deleted because they may be older than collected tombstones. */
+  /** How many hints were deleted because they may be older than a garbage-collected tombstone. */
   readonly outdated: number;
   /** Objects that were refused because the store was full. */
   readonly refused: number;
-  /** How many damaged places were found when the store was opened, and since then. */
+  /** How many damaged ranges were found in the hint store's files, when the store was opened and since then. */
   readonly damage: number;
-  /** Whether hints that were acknowledged before this start may be missing. */
+  /** Whether the store may have lost hints that it acknowledged before its last start. */
   readonly lossy: boolean;
   readonly refusing: string | null;
   readonly actorId: ActorId;

@@ -25,7 +25,7 @@ const HEADER_BYTES = STAMP_AT + 8;
 export interface HintRecord extends Stamped {
   readonly target: NodeId;
   readonly partition: number;
-  /** After `decodeHint`, this is a view of the record's memory and not a copy. */
+  /** The hinted object. `decodeHint` does not copy it, so it shares its memory with the record. */
   readonly object: EncodedObject;
 }
 

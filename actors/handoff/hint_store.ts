@@ -95,7 +95,7 @@ interface Kept {
   readonly object: StoredObject;
   readonly bytes: EncodedObject;
   readonly stamp: number;
-  /** Whether the hint may be older than a collected tombstone. Then it is neither sent to readers nor merged. */
+  /** Whether the hint may hold a deleted value whose tombstone is gone. If so, it is neither read nor merged. */
   readonly isOutdated: boolean;
 }
 
@@ -103,7 +103,7 @@ class HintStore {
   readonly #objects: ObjectStore;
   readonly #creator: VersionCreator;
   readonly #hints: KeptHints;
-  /** The present step of a repair: damaged files are rewritten, and then the hints are counted. */
+  /** The current step of recovery from disk damage: first damaged files are rewritten, then the hints are counted. */
   #mending: "no" | "rewriting" | "counting" = "no";
   readonly #counts = { taken: 0, delivered: 0, outdated: 0, refused: 0 };
 
@@ -352,7 +352,8 @@ class HintStore {
 
   async #onCreateVersion(body: HintedVersionRequest): Promise<void> {
     const { target } = body;
-    // The new version builds on the key's hints, so its tombstone collection round (`stamp`) must not exceed theirs.
+    // `stamp` is the number of a tombstone collection round. The new object includes the key's hints, so it gets their
+    // stamp if that is lower. Otherwise old data would pass for new data.
     let stamp = this.options.collection.announced;
     const found = await this.#find(target, body.key);
     const before = found === UNREADABLE ? null : found;

@@ -15,11 +15,11 @@ const COUNT_PAGE = { limit: 1_000, limitBytes: 1024 * 1024 };
 export const UNREADABLE = "unreadable";
 
 export class KeptHints {
-  /** How many hints each target has, and their size. Null if they could not be counted: then no hints are accepted. */
+  /** The number and size of the hints for each target node. Null if counting failed: then no new hints are accepted. */
   tally: HintTally | null = null;
   damaged = 0;
   #isDamaged = false;
-  /** Whether the counts still include deleted hints, because their deletion is not durable. */
+  /** Whether the hint counts in `tally` still include deleted hints, because their deletion is not durable yet. */
   #isBehind = false;
 
   constructor(readonly engine: Engine, readonly log: Log, readonly onDamaged: () => void) {}

@@ -1,5 +1,5 @@
 /**
- * Makes changes that depend on the present value of a key.
+ * Applies read-modify-write changes, such as an append or a conditional write.
  *
  * The problem: a client reads "a", appends "b" and writes "ab", while another client appends "c". One of the two writes
  * is lost, or both stay as siblings.
@@ -31,7 +31,7 @@ import type { ChangeOutcome, IdentifiedChange, LeadProtocol } from "./lead_proto
 export interface LeadOptions {
   readonly node: NodeId;
   readonly ring: () => Ring;
-  /** The time that the members agree on; null if this node does not know it yet. */
+  /** The cluster's time: the median of the members' wall clocks. Null if this node does not know it yet. */
   readonly wallMs: () => number | null;
 }
 
@@ -61,7 +61,7 @@ class Lead {
   readonly coordinator: CoordinatorClient;
   readonly questions = new Questions();
   readonly #changes = new JoinedRequests<ChangeOutcome>();
-  /** The request ids of the latest changes that this node has begun. */
+  /** The request ids of the latest read-modify-write changes that this node has begun. They reveal duplicates. */
   readonly #begun = new Recent<RequestId, true>(LIMITS.recentRequests);
 
   constructor(readonly options: LeadOptions, readonly context: ActorContext<LeadProtocol>) {
@@ -92,7 +92,10 @@ class Lead {
     return failure("unavailable", "no owner of the key can be reached", true);
   }
 
-  /** Make a change here, after the key's earlier changes. With `patient`, wait for replicas until the deadline. */
+  /**
+   * Applies a read-modify-write change on this node, after the key's earlier changes. With `patient`, it waits for
+   * silent replicas until the deadline.
+   */
   make(change: IdentifiedChange, patient: boolean): Promise<ChangeOutcome> {
     const deadline = this.#now() + change.timeoutMs;
     const send = (done: Done<ChangeOutcome>) =>
@@ -117,7 +120,8 @@ class Lead {
     if (!read.ok) return { ...read, definite: true };
     const { context } = read;
     const current = youngest(read);
-    // Without the time, the read also returns values that have expired. A change of such a value would be lost.
+    // If this node does not know the cluster's time, the read also returns expired values. A change of an expired value
+    // would be lost, because the new value would have expired, too.
     if (current?.expiresMs !== undefined && this.options.wallMs() === null) {
       return failure("unavailable", "this node does not know the cluster's time yet", true);
     }

@@ -66,7 +66,7 @@ const MOST_WAITING = 16_384;
 const MOST_PARTITIONS = TREE_ITEMS;
 /** If an owner has not answered after this time, another one is asked. */
 const ASK_MS = 1_000;
-/** If too few owners can answer, they are asked again for this long: they may be restarting. */
+/** If too few owners of a partition can answer, the lister keeps retrying for this long: they may be restarting. */
 const PATIENCE_MS = 2_000;
 const PAUSE_MS = 100;
 /** An owner that has not answered is avoided for this long. */
@@ -194,7 +194,7 @@ class KeyLister {
     return { ok: true, keys: keys.map(listed), next: null };
   }
 
-  /** Finds the empty partitions from `from` on. Each owner is asked only once, about all its partitions. */
+  /** Finds the empty partitions, starting at the partition `from`. One query per owner covers all its partitions. */
   async #emptyPartitions(from: number): Promise<ReadonlySet<number>> {
     const ring = this.options.ring();
     const partitions = Array.from({ length: ring.partitions }, (_, partition) => partition)

@@ -48,7 +48,7 @@ export interface OwnerObjects extends Pick<Objects, "entries" | "done"> {
 
 const MOST_AT_ONCE = 16;
 
-/** Whether an owner's answer counts towards R. The arguments are reads from that owner before and after the answer. */
+/** Whether an owner's copy of a partition was complete while it answered: test reads `before` and `after` succeeded. */
 function isComplete(before: ReadAnswer, after: ReadAnswer): boolean {
   return before.ok && after.ok;
 }
@@ -58,7 +58,7 @@ function hasAll({ entries, done }: Pick<Objects, "entries" | "done">): boolean {
   return done > 0 && entries.length === done;
 }
 
-/** Merges the owners' pages of keys, up to the smallest `next` of any page. After that key, keys may be missing. */
+/** Merges the owners' pages of keys. Stops at the earliest end of a page, because later keys may be missing. */
 function merged(pages: readonly OwnerPage[]): Part<Candidate> {
   const next = earliest(pages.map((page) => page.next));
   const all = pages
@@ -116,7 +116,7 @@ function existing(
  */
 export function named(parts: readonly Part<Pick<Found, "key">>[]): Part<Named> {
   const [next = null] = parts.flatMap((part) => part.next ?? []).sort((a, b) =>
-    // If a key ties with one of its items, resume after the item. Resuming after the key would skip its other items.
+    // If one range stops at a key and another among that key's items, resume at the item, so that no item is skipped.
     compareBytes(nameOf(a), nameOf(b)) || Number(isItemKey(b)) - Number(isItemKey(a))
   );
   const end = next && nameOf(next);

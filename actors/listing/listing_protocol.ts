@@ -7,7 +7,7 @@ import type { SiblingValue } from "../objects/object.ts";
 /** A position in a listing: the listing continues in `partition`, after the key `after`. */
 export type Place = {
   readonly partition: number;
-  /** A stored key; null at the beginning of the partition. */
+  /** The listing continues after this key, in its stored form (`stored_key.ts`). Null: at the partition's beginning. */
   readonly after: Uint8Array | null;
 };
 
@@ -19,7 +19,7 @@ export type ListRequest = {
   readonly prefix: Uint8Array;
   /** The maximum number of keys in the answer. A number above {@link MOST_LISTED} counts as that limit. */
   readonly most: number;
-  /** After this time, the answer contains the keys found so far. */
+  /** When this time is over, the node stops searching and answers with the keys that it has found so far. */
   readonly timeoutMs: number;
 };
 
@@ -58,7 +58,7 @@ export type ItemsRequest = {
 /** An item of a key, such as a field of a hash, with its values. */
 export type ListedItem = {
   readonly item: Uint8Array;
-  /** Concurrent writes may have left several values. */
+  /** The item's values. There may be several after concurrent writes. */
   readonly values: readonly SiblingValue[];
   /** Pass this context to a write of the item, to replace exactly the values that were listed. */
   readonly context: Uint8Array;
@@ -89,6 +89,6 @@ export type KeyListerProtocol = {
   list: [ListRequest, Listed | Failure];
   items: [ItemsRequest, ListedItems | Failure];
   firstItem: [FirstItemRequest, FirstItem | Failure];
-  /** The connection to a member broke. Never sent to a peer. */
+  /** Reports that the connection to a member broke. This message is only sent within a node. */
   peerLost: [{ node: NodeId }, void];
 };

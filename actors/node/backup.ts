@@ -123,8 +123,9 @@ async function fill(
 ): Promise<NewManifest> {
   const { disk, clock } = environment;
   const takenAt = new Date(clock.wall()).toISOString();
-  // The store is copied after the journal, and may lose data in between. The node saves a loss before it discards
-  // records, and may refill them before the backup ends. With a new ring, it drops partitions that the old one gave it.
+  // The store is copied after the journal, so it may lose data that the journal's copy does not know of. Watch the
+  // journal during the whole backup, because a loss may be repaired again before the backup ends. A new ring also
+  // counts as a loss, because the node may then drop partitions that it owns in the copied ring.
   const { epoch } = loadVote(journal).ring;
   let mayLackData = false;
   using _watching = journal.watch(() => {
@@ -133,7 +134,8 @@ async function fill(
   await journal.copyTo(journalDirectory(directory));
   await mark(directory, environment);
   const { keys } = await copyStore(storeDirectory(directory, engine), onProgress);
-  // The first mark says that any write may be missing, so a second mark records that the store was incomplete.
+  // `mark` records whether the backup is complete, and then flags it as possibly lacking writes. A second call sees
+  // this flag, and therefore records that the backup is incomplete.
   if (mayLackData) await mark(directory, environment);
   await disk.syncDirectory(directory);
   return { ...describe(), directory: path, takenAt, engine, keys, files: filesBelow(disk, directory) };
@@ -141,7 +143,7 @@ async function fill(
 
 async function mark(directory: string, environment: Environment): Promise<void> {
   await markAsBackup(directory, environment);
-  // Users who may only read the backup could not lock this file.
+  // Remove the lock file: a user who may only read the backup could not lock it, and would fail to open the backup.
   environment.disk.remove(`${journalDirectory(directory)}/lock`);
 }
 

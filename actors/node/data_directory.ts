@@ -16,7 +16,7 @@ import { savedTrust, trustRecord } from "./trust_record.ts";
 const VOTE = "vote";
 const ASKED = "asked";
 const ROUNDS = "collection";
-/** In a backup: whether the node had all acknowledged writes. */
+/** The journal key under which a backup records whether its node had all acknowledged writes. */
 const WAS_COMPLETE = "was-whole";
 
 export function journalDirectory(path: string): string {
@@ -63,7 +63,7 @@ export async function beginCluster(path: string, environment: JournalEnvironment
   return ring;
 }
 
-/** Returns the saved round numbers of tombstone collection; null if the journal has none of this cluster. */
+/** Returns this node's saved progress in tombstone collection; null if none was saved for the ring's cluster. */
 export function loadRounds(journal: NodeJournal, { clusterId }: Ring): Rounds | null {
   const bytes = journal.get(ROUNDS);
   if (bytes === null || toHex(bytes.subarray(0, 16)) !== clusterId) return null;
@@ -94,7 +94,7 @@ export async function saveVote(journal: NodeJournal, vote: Uint8Array): Promise<
   if (clusterId !== before.clusterId || epoch !== before.epoch) await journal.forgetReplaced();
 }
 
-/** Loads and saves this node's pending join request: mainly the address of the node to which it was sent. */
+/** Returns functions that load and save this node's pending join request: mainly the address that it was sent to. */
 export function askedOf(journal: NodeJournal): OperatorOptions["asked"] {
   return {
     load: () => {
@@ -105,7 +105,7 @@ export function askedOf(journal: NodeJournal): OperatorOptions["asked"] {
   };
 }
 
-/** If the journal has no ring, creates one with this node as the only member. */
+/** Returns the ring from the journal. If there is none, creates and saves a ring with this node as the only member. */
 export async function ringOf(
   settings: Settings,
   environment: Environment,

@@ -42,7 +42,7 @@ const REWRITE_BYTES = 1024 * 1024;
 const COPIES = 2;
 
 export interface NodeJournalOptions extends Omit<JournalOptions, "sync"> {
-  /** Values that mark the node as unreliable. Stored if the journal was damaged. Default: none. */
+  /** Values to store if the journal turns out to be damaged. They mark the node as unreliable. Default: none. */
   readonly doubts?: readonly Fact[];
   /** The names of values that must exist. If damage has destroyed one, the journal does not open. Default: none. */
   readonly vital?: readonly string[];
@@ -51,7 +51,11 @@ export interface NodeJournalOptions extends Omit<JournalOptions, "sync"> {
 /** A named value in the journal. The name has at most 255 bytes of UTF-8, and the value less than 16 MiB. */
 export type Fact = readonly [name: string, bytes: Uint8Array];
 
-/** @throws {EngineError} as `openJournal` does, and `corrupt` if damage has destroyed a `vital` value */
+/**
+ * Open the node's journal, and record a new start of the node in it.
+ *
+ * @throws {EngineError} as `openJournal` does, and `corrupt` if damage has destroyed a `vital` value
+ */
 export async function openNodeJournal(options: NodeJournalOptions): Promise<NodeJournal> {
   const { doubts = [], vital = [], directory } = options;
   const facts = new Map<string, Uint8Array>();
@@ -88,7 +92,7 @@ export async function openNodeJournal(options: NodeJournalOptions): Promise<Node
 export class NodeJournal implements AsyncDisposable {
   /** The node's id: 32 hex digits, the same as long as the directory exists. */
   readonly identity: string;
-  /** Whether `isCopy` has returned false before. This is cached, because every request calls `isCopy`. */
+  /** Caches that `isCopy` has returned false, because every request calls `isCopy`. */
   #isOriginal = false;
   /** Values that were appended to the journal but are not durable yet, the oldest first. */
   #pending: Fact[] = [];
@@ -109,7 +113,7 @@ export class NodeJournal implements AsyncDisposable {
     return decodeCount(this.facts.get(START_NUMBER));
   }
 
-  /** 8 random bytes, drawn when this process started, as hex. */
+  /** The random id of this start of the process: 8 bytes as hex. */
   get bootId(): string {
     return decodeBoots(this.facts.get(BOOTS))[0]!;
   }
@@ -138,7 +142,7 @@ export class NodeJournal implements AsyncDisposable {
     return { [Symbol.dispose]: () => void this.#listeners.delete(listener) };
   }
 
-  /** Resolves when the value is durable. Even if this fails, the next start may find the new value. */
+  /** Set a value. Resolves when it is durable. Even if the call fails, the node may find the value after a restart. */
   async set(name: string, bytes: Uint8Array): Promise<void> {
     await this.setAll([[name, bytes]]);
   }
@@ -166,7 +170,10 @@ export class NodeJournal implements AsyncDisposable {
     await this.#set([outlived, [START_NUMBER, bytesOf(u64, next)], [BOOTS, boots]]);
   }
 
-  /** Whether {@link outlive} has saved a later start than this one. Then the node has refilled, or is refilling now. */
+  /**
+   * Whether {@link outlive} has saved a start number above `startNumber`. If so, the node has already learned that its
+   * directory is an older copy, and has begun to fetch the missing data.
+   */
   hasOutlived(startNumber: number): boolean {
     return startNumber < decodeCount(this.facts.get(OUTLIVED));
   }
@@ -221,7 +228,10 @@ export class NodeJournal implements AsyncDisposable {
     for (const listener of this.#listeners) listener();
   }
 
-  /** Rewrite the journal without overwritten values. Otherwise, if a record is damaged, an older value could return. */
+  /**
+   * Rewrite the journal so that it holds only current values. Otherwise damage to a value's newest record could bring
+   * back the value that this record has overwritten.
+   */
   async forgetReplaced(): Promise<void> {
     await this.#rewriting;
     await this.#startRewriting();
@@ -255,7 +265,7 @@ export class NodeJournal implements AsyncDisposable {
       await this.journal.sync();
       await this.journal.removeBefore(segment);
     } catch {
-      // A failed rewrite loses nothing, because the old segments remain. `refusing` reports the error.
+      // A failed rewrite loses nothing: the old segments remain. If writes now fail, `refusing` says why.
     }
   }
 

@@ -27,7 +27,7 @@ import { EngineError } from "../../storage/engine.ts";
 /** The version of this release, as in deno.json. */
 export const VERSION = "0.1.0";
 
-/** The name of the table of users in the journal. */
+/** The key under which the node's journal stores the table of users. */
 const USERS = "users";
 
 const OLDER_COPY = "the directory is an older copy: this node fetches all data again, and no longer votes";
@@ -79,7 +79,8 @@ export function materialsOf(
     env.log.error(trust.now.mayVote ? MISSED_ROUND : OLDER_COPY, facts);
     collection.forgetReports();
     const told = system.ref<ReplicaStoreProtocol>("replica_store").tell("loseAll", {});
-    // The store serves nothing until it has marked its copies. If its mailbox is full, a restart marks them.
+    // The store serves nothing until it has marked its partitions as outdated. If its mailbox is full, crash the store:
+    // it also marks them when it restarts.
     if (told === "overloaded") system.crash("replica_store", new Error(OLDER_COPY));
   };
   const budget = new Budget(env.clock);
@@ -259,13 +260,14 @@ export async function onForgotten(
   start: ProcessStart,
 ): Promise<void> {
   const { startNumber, bootId } = start;
-  // Several members may make the same report. Ignore it if this node has handled it already, or is handling it.
+  // Several members may report the same forgotten start. Handle each start only once.
   const isKnown = journal.pastBootIds.includes(bootId) && journal.startNumber > startNumber;
   if (isKnown || state.learning.has(bootId)) return;
   state.learning.add(bootId);
   try {
-    // A member that runs on an older copy itself may report a start from before this node's last refill. This node must
-    // not doubt its data again: two owners that both doubt their copies merge them, and deleted values come back.
+    // A member that runs on an older copy itself may report a start from before this node last fetched all data. Do not
+    // mark the partitions as outdated again: if two owners both have outdated copies, they merge these copies, and
+    // deleted values come back.
     if (!journal.hasOutlived(startNumber)) await state.trust.note({ kind: "forgotStart" });
     await journal.outlive(start);
     system.ref<GossiperProtocol>("gossiper").tell("outlive", { startNumber: journal.startNumber });

@@ -1,8 +1,8 @@
 /**
  * Reserves disk space for the time when the disk is full.
  *
- * A node has to write even when its disk is full: it repairs its log after a crash, saves its votes, and copies live
- * data before it removes dead data. So it keeps a file of zeros (the reserve file) beside its data, and shortens this
+ * A node has to write even when its disk is full: it repairs its log after a crash, saves its votes on membership
+ * changes, and compacts its files. So it keeps a file of zeros (the reserve file) beside its data, and shortens this
  * file when it has to write and the disk is full. Client writes do not get this space: they fail with the code `full`.
  *
  * If the node made the whole file at once when it starts, a node with little free space would refuse all client writes.
@@ -187,7 +187,7 @@ const LOG = /\.log(\.tmp)?$/;
  * because the store writes them to free more space.
  */
 export function reserveDisk(disk: Disk, reserve: Reserve, isForLogs: () => boolean = () => true): Disk {
-  /** Makes a change that needs at most `sizeBytes`. If the disk is full, frees space and tries again. */
+  /** Runs the disk operation `change`, which needs at most `sizeBytes`. On a full disk, frees space and retries. */
   const attempt = <T>(path: string, sizeBytes: number, change: () => T): T => {
     while (true) {
       try {

@@ -2,7 +2,7 @@
  * Remembers the starts of the members' processes. Each start has a number that grows, and a random boot id.
  *
  * The problem: an older copy of a node's disk is put back. The node has then forgotten the writes that it acknowledged
- * and the votes that it gave after the copy was made, and does not know this. The naive attempt: every member remembers
+ * and its votes on new rings since the copy was made, and does not know this. The naive attempt: every member remembers
  * the start number of a node, and refuses lower numbers. But if the node starts several times before it reaches a
  * member, its number grows past the remembered one.
  *
@@ -50,7 +50,7 @@ export class Starts {
     }
   }
 
-  /** Save the start of a node's process, as reported by another member, unless a later start is known. */
+  /** Saves another member's report that the node `nodeId` has started. Ignores the report if a later start is known. */
   onHeard(nodeId: NodeId, { startNumber, bootId }: ProcessStart): void {
     const known = this.#of(nodeId);
     const isNews = known.every((one) => one.startNumber < startNumber && one.bootId !== bootId);

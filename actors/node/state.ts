@@ -57,9 +57,9 @@ export class NodeState {
   /** Why the node does not serve normally, for example `draining`; null if it does. */
   condition: string | null = null;
   readonly trust: TrustKeeper;
-  /** The boot ids of earlier starts that other members have reported, and that are being added to the journal. */
+  /** The boot ids of this node's earlier starts that its journal lacks, while they are saved. Members report them. */
   readonly learning = new Set<string>();
-  /** Remembers the process starts of other nodes, to detect older copies of data directories. */
+  /** Remembers each start of the other nodes. A node that has forgotten a start runs on an older copy of its disk. */
   readonly starts: Starts;
   readonly addresses: Addresses;
   readonly clocks: ClusterClock;
@@ -238,8 +238,8 @@ export function end(state: NodeState, system: ActorSystem, reason: string): void
 }
 
 /**
- * Stop this node, because it was leaving the cluster and is no longer a member. If it has no data, it has left as
- * planned, and the requests under way are answered first. Otherwise an operator has removed it by force.
+ * Stop this node, because it was leaving the cluster and is no longer a member. If the node has no data, it has left as
+ * planned, and it answers the requests under way first. If it still has data, an operator has removed it by force.
  */
 export async function depart(state: NodeState, system: ActorSystem): Promise<void> {
   if (state.isDeparting) return;

@@ -42,7 +42,7 @@ export const NODE_MEMORY_CORE = {
 export type NodeMemoryCore = typeof NODE_MEMORY_CORE;
 
 /**
- * Opens the store with the node's own data, and saves how far the node may trust it.
+ * Opens the store with the node's own data. Saves in the journal whether the store may lack writes or be outdated.
  *
  * @throws {Error} when the directory has data of another engine, or does not say to which node its data belongs
  */
@@ -63,10 +63,10 @@ export async function openStore(materials: Materials): Promise<Engine> {
     }
     const { facts, ...known } = compareId(journal, STORE, engine);
     const found = trustInStore(trust.now, { damage: engine.damageAtOpen, partitions, ...known }, core);
-    // Save the id of a new store together with the trust. If a crash left only the id, the node would mistake the new,
-    // empty store for a complete one.
+    // Save a new store's id in the same record as the note that writes are missing. If a crash left only the id, the
+    // node would mistake the new, empty store for a complete one.
     const saved = trust.note({ kind: "storeChecked", ...found }, facts);
-    // A known store that has lost nothing opens even if the journal refuses writes.
+    // Await the journal only if the store is new or may have lost data. An intact store opens even if saving fails.
     if (facts.length > 0 || found.missing !== "nothing" || found.outdated.length > 0) await saved;
   });
   reserve.refill();

@@ -21,7 +21,10 @@
 import type { Damage } from "../../storage/engine.ts";
 import type { NodeId } from "../objects/ids.ts";
 
-/** What a node may claim. The ring manager, the gossiper, both stores and tombstone collection read this value. */
+/**
+ * Says how far a node may rely on its data directory, and so which actions are safe. The ring manager, the gossiper,
+ * both stores and tombstone collection read this value.
+ */
 export interface Trust extends Pick<SavedTrust, "missing" | "outdated"> {
   /** Whether the node may vote on the next ring. */
   readonly mayVote: boolean;
@@ -32,25 +35,31 @@ export interface Trust extends Pick<SavedTrust, "missing" | "outdated"> {
   readonly isConfirmed: boolean;
   /** Whether the node knows the latest round of tombstone collection, so that it can refuse older objects. */
   readonly knowsCollected: boolean;
-  /** Whether the node adopts the round numbers of other members. Only the sole member can both learn and know them. */
+  /**
+   * Whether the node adopts the other members' round numbers of tombstone collection. Meanwhile `knowsCollected` is
+   * false, unless the node is the only member.
+   */
   readonly isLearningRounds: boolean;
   /** Whether the stores may accept objects. */
   readonly mayTake: boolean;
 }
 
-/** The part of the evidence that must survive a restart. One record in the journal holds it: `trust_record.ts`. */
+/** The part of the {@link Evidence} that must survive a restart. The journal stores it (`trust_record.ts`). */
 export interface SavedTrust {
-  /** Whether the node remembers every vote that it has given. */
+  /** Whether the node remembers every Paxos vote that it has cast on changes of the ring. */
   readonly remembersVotes: boolean;
   /** Which acknowledged writes the store may lack. `last`: only the last ones before a crash. */
   readonly missing: "nothing" | "last" | "any";
-  /** The partitions that may hold values that were deleted. It is `all` until the store has listed its partitions. */
+  /** The partitions that may still hold deleted values. `all` until the store has listed its partitions. */
   readonly outdated: readonly number[] | "all";
-  /** Whether the node's round numbers are up to date. `new`: it has just joined. `doubted`: it may have lost some. */
+  /**
+   * Whether the node knows the latest round numbers of tombstone collection. `new`: the node has just joined.
+   * `doubted`: the node may have forgotten rounds.
+   */
   readonly rounds: "sure" | "new" | "doubted";
 }
 
-/** The saved trust of a node that has forgotten nothing. */
+/** The saved state of a node that has forgotten no votes, writes, deletes or rounds of tombstone collection. */
 export const FULL_TRUST: SavedTrust = {
   remembersVotes: true,
   missing: "nothing",
@@ -58,7 +67,7 @@ export const FULL_TRUST: SavedTrust = {
   rounds: "sure",
 };
 
-/** The saved trust of a backup, of an older copy, and of a damaged journal. */
+/** The saved state of a node that may have forgotten anything: after a restore, a rollback or journal damage. */
 export const NO_TRUST: SavedTrust = {
   remembersVotes: false,
   missing: "any",
@@ -75,35 +84,35 @@ export interface PlaceInRing {
   readonly isJoining: boolean;
 }
 
-/** What a node has found at its start, and what has happened since. */
+/** The facts that show whether a node's data directory is up to date. They are collected from the node's start on. */
 export interface Evidence extends SavedTrust, PlaceInRing {
-  /** Whether the directory was moved or restored, and the journal has not yet saved the members' confirmation. */
+  /** Whether the data directory was moved or restored. Cleared when the acceptance by all members is saved. */
   readonly isCopy: boolean;
-  /** Whether the node was the only member at its start. Then nobody can know a newer copy. */
+  /** Whether the node was the only member at its start. Then no other node can tell that its directory is outdated. */
   readonly wasAlone: boolean;
   /** Members that have accepted the node in a handshake. Unless `isCopy` is set, one is enough and only one is kept. */
   readonly acceptedBy: readonly NodeId[];
-  /** Whether the node has compared its round numbers with those of another member. */
+  /** Whether the node has compared its round numbers of tombstone collection with those of another member. */
   readonly hasComparedRounds: boolean;
 }
 
-/** Something that changes what a node may claim. */
+/** An event that changes how far a node may rely on its data directory. */
 export type TrustEvent =
   /** The ring has changed. `isOtherCluster`: the node has just entered this cluster. */
   | PlaceInRing & { readonly kind: "ring"; readonly isOtherCluster: boolean }
   /** A member has accepted this node in a handshake. */
   | { readonly kind: "accepted"; readonly member: NodeId }
-  /** Gossip has brought the round numbers of another member, and the node has compared them with its own. */
+  /** The node has compared its round numbers of tombstone collection with those in another member's gossip. */
   | { readonly kind: "comparedRounds" }
-  /** The node has adopted the latest round numbers. */
+  /** The node has adopted the latest round numbers of tombstone collection from the other members. */
   | { readonly kind: "learnedRounds" }
-  /** The journal has saved that all members have confirmed the moved or restored directory. */
+  /** All members have accepted the moved or restored data directory, and the journal has saved this fact. */
   | { readonly kind: "settled" }
-  /** A member remembers a start of this node that the journal lacks. */
+  /** A member remembers a start of this node that is missing in this node's journal: the directory is an older copy. */
   | { readonly kind: "forgotStart" }
   /** The other members have finished a round of tombstone collection that this node does not know. */
   | { readonly kind: "missedRound" }
-  /** An operator lets the node vote again. `actors/operator/restore_votes.ts` explains when this is safe. */
+  /** An operator lets the node vote on rings again. `actors/operator/restore_votes.ts` explains when this is safe. */
   | { readonly kind: "voteRestored" }
   /** The store has checked all its partitions: when it opened, or after the directory turned out to be older. */
   | StoreTrust & { readonly kind: "storeChecked" }
@@ -114,7 +123,7 @@ export type TrustEvent =
   /** The store has a new list of the partitions that may be outdated. */
   | { readonly kind: "outdated"; readonly partitions: readonly number[] };
 
-/** Returns the evidence at the start of a node. `hasRounds`: the journal has round numbers of this cluster. */
+/** Returns a starting node's evidence. `hasRounds`: the journal has this cluster's rounds of tombstone collection. */
 export function atStart(
   saved: SavedTrust,
   { hasRounds, ...found }: PlaceInRing & { readonly isCopy: boolean; readonly hasRounds: boolean },
@@ -124,9 +133,9 @@ export function atStart(
   return { ...saved, ...found, rounds, wasAlone, acceptedBy: [], hasComparedRounds: false };
 }
 
-/** Returns the evidence after an event. Frequent events that change nothing return the same object. */
+/** Returns the {@link Evidence} updated with an event. A frequent event that changes nothing returns `known` itself. */
 export function after(known: Evidence, event: TrustEvent): Evidence {
-  // After an older copy was noticed, ignore what the store regains until it has marked all its partitions.
+  // The directory may be an older copy. Ignore the store's reports of repairs until it has checked all its partitions.
   const isStoreBehind = known.outdated === "all";
   switch (event.kind) {
     case "ring": {
@@ -146,8 +155,9 @@ export function after(known: Evidence, event: TrustEvent): Evidence {
     case "forgotStart":
       return { ...known, ...NO_TRUST };
     case "missedRound":
-      // A joining node keeps its vote, because it can miss a round without a snapshot: a member may crash after it has
-      // admitted the node, start with the old ring, and finish rounds without the node (seed 9501037).
+      // A missed round usually reveals an older copy of the directory. But a joining node may miss one with an intact
+      // directory, so it may still vote: a member may admit the node, crash, start with the old ring, and finish rounds
+      // without the node (seed 9501037).
       return { ...known, ...NO_TRUST, remembersVotes: known.isJoining && trustOf(known).mayVote };
     case "voteRestored":
       return { ...known, remembersVotes: true };
@@ -162,7 +172,7 @@ export function after(known: Evidence, event: TrustEvent): Evidence {
   }
 }
 
-/** Decides what a node may claim. */
+/** Decides from the evidence whether the node may vote on rings, serve data and accept objects. */
 export function trustOf(known: Evidence): Trust {
   const { remembersVotes, isCopy, missing, outdated, rounds, others } = known;
   const isConfirmed = isChecked(known) && outdated !== "all";
@@ -174,14 +184,15 @@ export function trustOf(known: Evidence): Trust {
     isConfirmed,
     knowsCollected,
     isLearningRounds: rounds !== "sure",
-    // A node that has just joined accepts objects at once: it has not yet promised to refuse those of old rounds.
+    // A new member accepts objects at once: it has not yet promised to refuse objects of old collection rounds.
     mayTake: isConfirmed && (knowsCollected || rounds === "new"),
   };
 }
 
 /**
- * Whether the members had the chance to notice an older copy. A handshake reveals a missing start, and gossip reveals
- * a missed round. One handshake is enough, unless the directory was moved or restored: then all members must accept it.
+ * Whether the members had the chance to notice that this node's directory is an older copy. A handshake reveals a
+ * forgotten start of the node, and gossip reveals a missed round of tombstone collection. One handshake is enough,
+ * unless the directory was moved or restored: then all members must accept the node.
  */
 export function isChecked(known: Evidence): boolean {
   const { others, gone, isCopy, wasAlone, acceptedBy, hasComparedRounds } = known;
@@ -191,8 +202,8 @@ export function isChecked(known: Evidence): boolean {
 }
 
 /**
- * Returns the trust of a backup that is restored as part of a new cluster. No member of this cluster has newer votes,
- * rounds or data. `wasComplete`: the node had all acknowledged writes when the backup was made.
+ * Returns the state to save for a backup that is restored into a new cluster. No member of that cluster can know more
+ * than its backup does. `wasComplete`: the node had all acknowledged writes when the backup was made.
  */
 export function inNewCluster(wasComplete: boolean): SavedTrust {
   return wasComplete ? FULL_TRUST : { ...NO_TRUST, remembersVotes: true, rounds: "sure" };
@@ -207,9 +218,9 @@ export interface StoreFacts {
   /** Whether something in the store is damaged, or was cut off by a crash. */
   readonly isDamaged: boolean;
   readonly wasIncomplete: boolean;
-  /** Whether the journal has the id of a store. */
+  /** Whether the node's journal has saved the id of a store, which shows that the node had a store before. */
   readonly hadStore: boolean;
-  /** Whether the opened store has this id. */
+  /** Whether the opened store has the id that is saved in the node's journal. */
   readonly isTheSame: boolean;
 }
 

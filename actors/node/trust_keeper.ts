@@ -1,18 +1,27 @@
-/** Holds the trust of a running node, and saves it in the journal. All decisions are in `trust.ts`. */
+/**
+ * Holds a running node's `Trust`: how far it may rely on its data directory. Saves each change in the node's journal.
+ * All decisions are in `trust.ts`.
+ */
 
 import type { Fact, NodeJournal } from "./node_journal.ts";
 import { after, type Evidence, isChecked, type Trust, type TrustEvent, trustOf } from "./trust.ts";
 import { trustRecord } from "./trust_record.ts";
 
 export class TrustKeeper {
-  /** What the node may claim now. An event changes this value at once, before it is saved. */
+  /** How far the node may rely on its data directory now. An event changes this value at once, before it is saved. */
   now: Trust;
-  /** Called when the directory turns out to be an older copy. The store must then report `storeChecked`. */
+  /**
+   * Called when the data directory turns out to be an older copy. The replica store must then mark its partitions as
+   * outdated, and report the event `storeChecked`.
+   */
   onOlderCopy: () => void = () => {};
   #evidence: Evidence;
-  /** The last write of the record; null if there was none, or if it failed. */
+  /** The latest journal write that `save` has begun; null if there was none, or if it failed. */
   #saving: Promise<void> | null = null;
-  /** Round numbers and store ids that are not durable yet. The trust relies on them, so it is never saved first. */
+  /**
+   * Tombstone collection rounds and store ids that are not durable yet. The saved `Trust` is only true together with
+   * these values, so `save` writes them in the same record.
+   */
   readonly #unsaved = new Map<string, Uint8Array>();
   #isSettling = false;
 
@@ -23,8 +32,8 @@ export class TrustKeeper {
   }
 
   /**
-   * Applies an event. Resolves when the new trust is durable, together with the values in `alongside`. If the journal
-   * fails, the promise rejects, and the next event saves the trust again. So a caller may ignore the promise.
+   * Updates `now` after an event. Resolves when the update and the values in `alongside` are durable. If the journal
+   * fails, the promise rejects, and the next event repeats the write. So a caller may ignore the promise.
    */
   note(event: TrustEvent, alongside: readonly Fact[] = []): Promise<void> {
     const before = this.#evidence;
@@ -38,7 +47,7 @@ export class TrustKeeper {
     return saving;
   }
 
-  /** Saves the trust and other values in one record. If this fails, the next record contains these values again. */
+  /** Saves the node's `SavedTrust` and `alongside` in one journal record. After a failure, the next call saves both. */
   save(alongside: readonly Fact[]): Promise<void> {
     for (const [name, bytes] of alongside) this.#unsaved.set(name, bytes);
     const saving = this.#saving = this.journal.setAll([...this.#unsaved, ...trustRecord(this.#evidence)]);
@@ -47,7 +56,10 @@ export class TrustKeeper {
     return saving;
   }
 
-  /** Saves that all members have confirmed a moved or restored directory. After a failure, the next event retries. */
+  /**
+   * If the data directory was moved or restored, and all members have now accepted this node, saves this fact in the
+   * journal. After a failure, the next event retries.
+   */
   #settle(): void {
     if (this.#isSettling || !this.#evidence.isCopy || !isChecked(this.#evidence)) return;
     this.#isSettling = true;

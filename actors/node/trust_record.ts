@@ -1,4 +1,7 @@
-/** Encodes the record of the node's journal that holds the saved trust. `storage/FORMAT.md` describes its bytes. */
+/**
+ * Encodes what a node may have forgotten, such as votes on the ring or acknowledged writes ({@link SavedTrust}), as a
+ * record in the node's journal. `storage/FORMAT.md` describes the record's bytes.
+ */
 
 import { array, bytesOf, u16 } from "../runtime/binary.ts";
 import { readWhole } from "../runtime/byte_reader.ts";
@@ -10,15 +13,15 @@ const VOTES = "abstains";
 const MISSING = "not-whole";
 const ROUNDS = "unsure";
 const OUTDATED = "suspects";
-/** A field holds the position of its value in one of these lists. Position 0 is written as an empty field. */
+/** On disk, a field stores the index of its value in one of these lists. Index 0 is stored as an empty field. */
 const VOTES_VALUES = [true, false] as const;
 const MISSING_VALUES = ["nothing", "any", "last"] as const;
 const ROUNDS_VALUES = ["sure", "doubted", "new"] as const;
 const partitionList = array(null, u16);
-/** Stands for all partitions. No real list has a length of one byte. */
+/** In the field `OUTDATED`, this value means "all partitions". No encoded list of partitions is one byte long. */
 const ALL = Uint8Array.of(1);
 
-/** Returns the whole record. The caller saves it with one call of `NodeJournal.setAll`. */
+/** Encodes a {@link SavedTrust} as journal fields. The caller saves them with one call of `NodeJournal.setAll`. */
 export function trustRecord({ remembersVotes, missing, rounds, outdated }: SavedTrust): Fact[] {
   const field = <T>(values: readonly T[], value: T) =>
     value === values[0] ? new Uint8Array(0) : Uint8Array.of(values.indexOf(value));
@@ -30,7 +33,10 @@ export function trustRecord({ remembersVotes, missing, rounds, outdated }: Saved
   ];
 }
 
-/** Reads the record. A journal without it has full trust. A field with an unknown value means the least trust. */
+/**
+ * Reads from the journal what the node may have forgotten. An absent field means that nothing was forgotten. A field
+ * with an unknown value is read as the worst case.
+ */
 export function savedTrust(journal: Pick<NodeJournal, "get">): SavedTrust {
   const field = <T>(values: readonly T[], name: string) => values[journal.get(name)?.[0] ?? 0] ?? values[1]!;
   return {

@@ -58,7 +58,7 @@ export interface Seen {
   readonly clock: Clock;
   /** The client's own last write to the key. The client has seen it, although `clock` may not include it. */
   readonly own?: Dot;
-  /** The increments of a counter that the client has seen: see {@link seenTally}. */
+  /** If the key is a counter: the increments that the client has seen. See {@link seenTally}. */
   readonly tally?: Uint8Array;
 }
 

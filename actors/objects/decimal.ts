@@ -3,9 +3,9 @@
  * number of units, and a unit is 10^-17, because Redis shows at most 17 digits after the point.
  */
 
-/** The most digits after the point. */
+/** The maximum number of digits after the decimal point. */
 const FRACTION_DIGITS = 17;
-/** The most digits before the point. A longer number would not fit into a double, which clients may use. */
+/** The maximum number of digits before the decimal point. Clients may use doubles, which cannot hold longer numbers. */
 const WHOLE_DIGITS = 308;
 /** The longest text that is read as a number. Reading a text of a million digits would take seconds. */
 const TEXT_CHARACTERS = 1_024;

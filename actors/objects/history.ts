@@ -61,10 +61,10 @@ export function withoutHistory(object: StoredObject): StoredObject | null {
   return { clock: clock.filter(({ actor }) => writers.has(actor)), siblings, replaced: NONE };
 }
 
-/** The clock entries that no sibling uses, and the list of replaced writes. */
+/** An object's old metadata: the version vector entries that no sibling uses, and the ids of replaced writes. */
 export type History = Pick<StoredObject, "clock" | "replaced">;
 
-/** Returns a copy of the object's history. It shares no bytes with the object, so it may be kept for a long time. */
+/** Returns a copy of the object's {@link History}. Keeping the copy does not keep the object's bytes in memory. */
 export function historyOf(object: StoredObject): History {
   const writers = writersOf(object);
   return {
@@ -74,8 +74,8 @@ export function historyOf(object: StoredObject): History {
 }
 
 /**
- * Removes `old` from the object's history. `old` is the history that the object had earlier. Newer entries stay: they
- * may still be needed to recognise older copies of the object. Returns `object` itself if nothing is removed.
+ * Removes the entries of `old`, an earlier {@link History} of the object, from the object. Newer entries stay: they may
+ * still be needed to recognise older copies of the object. Returns `object` itself if nothing is removed.
  */
 export function withoutOldHistory(object: StoredObject, old: History): StoredObject {
   const writers = writersOf(object);

@@ -16,7 +16,7 @@ const ID_DIGITS = 2 * ID_BYTES;
 export const CLOCK_AT = 3;
 /** Bytes of an entry of a version vector: actor id and counter. */
 export const CLOCK_ENTRY_BYTES: number = ID_BYTES + 8;
-/** Bytes of an object without its clock entries, replaced requests and siblings. */
+/** Bytes of an object without its three lists: clock entries, request ids of overwritten writes, and siblings. */
 export const OBJECT_BYTES: number = CLOCK_AT + 2 + 4;
 
 // Positions of the fields in a sibling.

@@ -80,7 +80,7 @@ export interface Sibling {
   readonly expiresMs?: number;
   /** The media type of the value, as its writer gave it. */
   readonly contentType?: string;
-  /** When the value was first written. Only set if this version came later, e.g. to change only the expiry time. */
+  /** When the value was first written. Only set if this version keeps an earlier write's time: see `Write.ageMs`. */
   readonly ageMs?: number;
   /** The increments that are added to the value of a counter, as `tally_codec.ts` encodes them. */
   readonly tally?: Uint8Array;
@@ -102,7 +102,7 @@ export interface Write extends Pick<Sibling, "dot" | "requestId" | "crc32c" | "w
   readonly context: Clock;
   /** The writer's own last write to the key. The writer has seen it, although `context` may not include it. */
   readonly own?: Dot | undefined;
-  /** If the key is a counter: the increments that the writer had seen. After this write, they no longer count. */
+  /** If the key is a counter: the increments that the writer had seen. This write removes them from the sum. */
   readonly tally?: Uint8Array | undefined;
   /** The value, or null to delete the key. The value is not copied. */
   readonly value: Uint8Array | null;
@@ -220,7 +220,7 @@ export function hasSeen({ clock, own }: Seen, sibling: Sibling): boolean {
     own !== undefined && dotsOf(sibling).some((dot) => compareDots(dot, own) === 0);
 }
 
-/** Returns what a client has seen after it has read this object. */
+/** Returns the versions that a client has seen after it has read this object. */
 export function seenIn({ clock, siblings }: StoredObject): Seen {
   const tally = seenTally(siblings, 0);
   return tally === undefined ? { clock } : { clock, tally };
@@ -253,7 +253,10 @@ function newestOf(local: StoredObject | null): number {
   return newest;
 }
 
-/** Checks the limits of an object. Deletes may exceed the limit on bytes, so that a client can make room. */
+/**
+ * Returns an error if a write grows the object beyond a limit, else null. A delete may exceed the limit on bytes, so
+ * that a client can always remove a value.
+ */
 function limitExceeded(before: StoredObject, after: StoredObject, isDelete: boolean): VersionOutcome | null {
   const siblings = after.siblings.length;
   if (siblings > LIMITS.siblings && siblings > before.siblings.length) {

@@ -62,7 +62,7 @@ export function withWrites(list: Replaced, writes: readonly ReplacedWrite[]): Re
   return all;
 }
 
-/** Merges two lists of overwritten request ids. Keeps only the newest that fit. Returns `a` if `b` adds nothing. */
+/** Merges two lists of replaced writes, keeping the newest entries that fit. Returns `a` if `b` adds nothing. */
 export function join(a: Replaced, b: Replaced): Replaced {
   if (b.length === 0 || a === b) return a;
   if (a.length === 0) return b;

@@ -11,9 +11,9 @@
 
 import { concatBytes } from "../runtime/bytes.ts";
 
-/** The kinds of items. A key can have items of several kinds at the same time. */
+/** The kinds of items (named values within a key, such as hash fields). One key can have items of several kinds. */
 export const ITEM_TYPES = {
-  /** Items of `client.items`. */
+  /** Items that a program stores through the client API `client.items`. */
   items: 0,
   /** Fields of a Redis hash. */
   hash: 1,
@@ -101,7 +101,7 @@ export function readStoredKey(stored: Uint8Array): ReadKey | null {
   return null;
 }
 
-/** Whether a stored key is the key of an item. */
+/** Whether a stored key belongs to an item, such as a hash field. */
 export function isItemKey(stored: Uint8Array): boolean {
   return stored[0] === SPECIAL && stored[1] === ITEM;
 }

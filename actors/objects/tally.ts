@@ -60,7 +60,7 @@ export function hasTally({ tally }: Sibling): boolean {
   return tally !== undefined;
 }
 
-/** Combines all siblings of a counter into a single one, whose value is the number at the time `nowMs`. */
+/** Combines all siblings of a counter into one sibling, whose value is the counter's total at the time `nowMs`. */
 export function counted(siblings: readonly Sibling[], nowMs = -Infinity): Sibling {
   const counter = counterAt(siblings, nowMs);
   const { wallMs } = counter;
@@ -71,7 +71,9 @@ export function counted(siblings: readonly Sibling[], nowMs = -Infinity): Siblin
   return { ...base, tombstone: false, value, crc32c: crc32c(value), wallMs };
 }
 
-/** The state of a counter at the time `nowMs`. Increments that were made after its value expired still count. */
+/**
+ * The state of a counter at the time `nowMs`. If its base value has expired, increments made after that still count.
+ */
 function counterAt(siblings: readonly Sibling[], nowMs: number): Counter {
   const counter = counterOf(siblings);
   const expiredMs = counter.base?.expiresMs ?? Infinity;
@@ -130,7 +132,7 @@ function joined(tallies: readonly Tally[]): TallyEntry[] {
 function joinedEntry(a: TallyEntry, b: TallyEntry): TallyEntry {
   const { actor, counter, total } = a.counter >= b.counter ? a : b;
   // Setting the counter resets the increments up to `seenCounter`. Take the copy with the higher `seenCounter`.
-  // On a tie take the newer copy: the entry may have been removed in between, and its sum then began at 0 again.
+  // On a tie take the newer copy: compaction may have removed the entry in between, so that its sums restarted at 0.
   const isSeenLater = a.seenCounter - b.seenCounter || a.counter - b.counter;
   const { seenCounter, seenTotal } = isSeenLater >= 0 ? a : b;
   return { actor, counter, total, seenCounter, seenTotal };
@@ -278,7 +280,8 @@ export function tallyEntries({ tally }: Sibling): number {
  * A client may set the counter with a context from before the compaction. Normally that resets the increments that the
  * client has seen. But if it has seen only some of the summed increments, the sum cannot be split, and all of it is
  * added to the new value. The counter may then keep increments that were reset, but it loses none.
- * If the client has missed only a change of the expiry time, its delete leaves the number 0 behind.
+ * A special case: a client deletes the counter, and has missed only a change of its expiry time. The counter then
+ * remains, with the value 0.
  */
 export function shortened(sibling: Sibling): Sibling {
   const { tally: _, ...rest } = sibling;

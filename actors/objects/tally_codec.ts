@@ -7,7 +7,7 @@ import { isDecimal } from "./decimal.ts";
 import type { ActorId } from "./ids.ts";
 import { ID_BYTES, putId, TIME_BYTES } from "./layout.ts";
 
-/** The increments that one store has made to a counter between two restarts. The sums are decimal text. */
+/** The increments that one actor (a store between two restarts) has made to a counter. The sums are decimal text. */
 export interface TallyEntry {
   readonly actor: ActorId;
   /** The number of the version that the actor's last increment created (`Dot.counter`). */

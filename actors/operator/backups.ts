@@ -35,7 +35,7 @@ export class Backups {
     if (last.number > 0 && last.outcome === null) {
       return { ok: false, code: "busy", message: "another backup is being made; try again when it is done" };
     }
-    // A counter would begin again after a restart. A client could then take another backup for its own.
+    // The number is random: a counter would repeat after a restart, and a client could then poll the wrong backup.
     const number = 1 + this.random.integer(NUMBERS);
     Object.assign(last, { number, fraction: 0, outcome: null });
     const failed = (error: unknown): BackupOutcome => ({ ok: false, code: "failed", message: String(error) });

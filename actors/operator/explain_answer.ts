@@ -18,7 +18,7 @@ export type ReplicaExplanation = {
   readonly node: NodeId;
   readonly address: string;
   readonly liveness: Liveness;
-  /** `silent`: the replica did not answer in time. */
+  /** The outcome of reading the key at this replica. `silent` means that the replica did not answer in time. */
   readonly answer:
     | "found"
     | "missing"

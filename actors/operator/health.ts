@@ -36,7 +36,7 @@ const CLUSTER_FAILURES = ["quorum-unmet", "timeout", "unavailable", "overloaded"
 
 export class Health {
   readonly #memory = new Memory();
-  /** The request counters at the last two health checks. Health depends on the requests since the older check. */
+  /** The request counters at the last two health checks. A check evaluates the requests since the older of the two. */
   #counts: readonly [Counts, Counts] = [NO_REQUESTS, NO_REQUESTS];
   #failingSince: number | null = null;
 

@@ -59,7 +59,7 @@ async function joinAlone(self: Operator, known: string, replaces: NodeId | null,
   candidacy.inDoubtWith = known;
   candidacy.replaces = replaces;
   const outcome = await ask(self, ring, known, replaces, planned);
-  // A refusal does not always settle the join: the members may still be voting on an earlier request of this node.
+  // After a refusal, the join may still succeed: the members may still be voting on this node's earlier join request.
   const isOpen = !outcome.ok &&
     (outcome.code === IN_DOUBT || inDoubtWith !== null && !DECIDES.has(outcome.code));
   if (!isOpen) await settle(self);

@@ -19,11 +19,11 @@ import type { ChangeOutcome, MovesView, Planned, Preview, PreviewRequest } from 
 
 /** How long a node tries to get a membership change agreed, including retries after losing to other proposers. */
 export const CHANGE_MS = 20_000;
-/** How long to wait for another change to end. This is short, so that the caller gets an answer in time. */
+/** How long to wait for another membership change to end. Short, so that the caller is refused before it times out. */
 const LATER_MS = 3_000;
 const REBALLOT_MS = 300;
 const UNDER_WAY = "change-under-way";
-/** The estimated time for all votes of a membership change. A preview adds the time needed to copy the data. */
+/** The estimated time for the members to agree on all rings of a membership change, without copying any data. */
 const STEPS_MS = 3_000;
 const WEIGH = { timeoutMs: 1_000 };
 
@@ -93,7 +93,7 @@ export async function agree(
   return refusal("no-agreement", "the members did not agree on a new ring in time; try again");
 }
 
-/** Wraps the function that proposes the next ring. The wrapper refuses if the ring has changed since planning. */
+/** Wraps `wish`, which plans the next ring. The wrapper refuses if `epoch` is set and the ring has another epoch. */
 export function asPlanned({ epoch }: Planned, wish: (ring: Ring) => Wish): (ring: Ring) => Wish {
   return (ring) => {
     if (epoch === undefined || epoch === ring.epoch) return wish(ring);
@@ -110,7 +110,7 @@ function unreachable(self: Operator, ring: Ring, missing: readonly NodeId[], fen
   return refusal("unreachable", `${who}; these do not: ${addressesOf(self, ring, missing)} (${why})`);
 }
 
-/** Ends a stalled vote on the next ring, which blocks client writes. To do so, proposes a ring with no changes. */
+/** Ends a stalled vote on the next ring by proposing an unchanged ring. A stalled vote blocks client writes. */
 export async function inquire(self: Operator): Promise<void> {
   const { context } = self;
   const { clock, random } = context.environment;

@@ -137,12 +137,12 @@ export type Candidate = Planned & {
   readonly isFirst?: boolean;
 };
 
-/** The outcome of a membership change. `partitions`: how many still have to move. */
+/** The outcome of a membership change. `partitions` is the number of partitions that still have to move. */
 export type ChangeOutcome =
   | { readonly ok: true; readonly epoch: number; readonly partitions: number }
   | Refusal;
 
-/** Answer to `restoreVotes`: how many members may vote again now. */
+/** Answer to `restoreVotes`: how many members have regained the right to vote on ring changes. */
 export type VotesOutcome = { readonly ok: true; readonly restored: number } | Refusal;
 
 /** A question about the effects of a membership change. */
@@ -211,7 +211,7 @@ export type OperatorProtocol = {
   forceRemove: [{ id: NodeId; alive?: boolean } & Planned, ChangeOutcome];
   /** Cancels the running membership change. Partitions that have not moved yet stay with their old owners. */
   cancel: [Record<never, never>, ChangeOutcome];
-  /** Lets members that were restored from a backup vote again: see `restore_votes.ts`. */
+  /** Lets members that were restored from a backup vote on ring changes again: see `restore_votes.ts`. */
   restoreVotes: [Record<never, never>, VotesOutcome];
   preview: [PreviewRequest, Preview];
   /** Sent by a node that wants to join this node's cluster. */
@@ -219,7 +219,7 @@ export type OperatorProtocol = {
   /** Starts a backup to an empty or new directory on this node's machine. */
   backup: [{ directory: string }, BackupBegun];
   backupProgress: [{ number: number }, BackupProgress];
-  /** The steps of a traced request at this node, as far as the node remembers them. */
+  /** Returns the spans that this node still has of the request with this trace id. */
   trace: [{ id: string }, readonly Span[]];
   /** Lists keys of the cluster. A user gets only the keys that the user may read. */
   keys: [ListRequest, Listed | Failure];
@@ -239,13 +239,16 @@ export const OPERATOR_MESSAGES = {
 export type OperatorActorProtocol = OperatorProtocol & ProtocolOf<typeof OPERATOR_MESSAGES> & {
   /** End a vote on the next ring that has blocked client writes for too long. Never sent to a peer. */
   inquire: [Record<never, never>, void];
-  /** Tells this single-node cluster that a node of another cluster has connected to it. Never sent to a peer. */
+  /**
+   * Tells this node, which is alone in its cluster, that the node at `known`, a member of another cluster, has
+   * connected to it. Never sent to a peer.
+   */
   contacted: [{ known: string }, void];
   /** Check whether this node's address still belongs to a member of another cluster. Sent by a timer. */
   lookAgain: [Record<never, never>, void];
   /** Ask again for the outcome of this node's request to join a cluster. Sent by a timer. */
   askAgain: [{ waitMs: number }, void];
-  /** Ask the seeds for their cluster: see `seeds.ts`. Sent by a timer. */
+  /** Ask the seed nodes which cluster they belong to: see `seeds.ts`. Sent by a timer. */
   seek: [{ waitMs: number }, void];
   /** Check the state of the node: see `health.ts`. Sent by a timer. */
   look: [Record<never, never>, void];

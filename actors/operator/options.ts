@@ -59,7 +59,10 @@ type RuntimeStatus = "uptimeMs" | "votes" | "clockAheadMs" | "openHttp" | "trace
 
 export interface RuntimeFigures extends Pick<Facts, "isStopping" | "isConfirmed"> {
   readonly status: Pick<NodeStatus, RuntimeStatus>;
-  /** Why the node does not serve normally: `draining`, `moved: …`, or the text of `refusing`. Null if all is normal. */
+  /**
+   * Why the node does not serve normally: `draining`, `moved: …`, or the reason in the field `refusing`. Null if the
+   * node serves normally.
+   */
   readonly condition: string | null;
   readonly refusing: string | null;
 }
@@ -88,7 +91,7 @@ export class Candidacy {
   admitting = 0;
   /** The address to which this node sent a join request whose outcome is still unknown; else null. Saved on disk. */
   inDoubtWith: string | null;
-  /** The member that this node has asked to replace. Saved on disk. */
+  /** The id of the member whose place this node has asked to take; null for an ordinary join. Saved on disk. */
   replaces: NodeId | null;
   /** Breaks the tie if two new nodes try to join each other. Null if this node holds data or does not use seeds. */
   claim: Claim | null = null;
@@ -112,7 +115,7 @@ export class Candidacy {
     return this.isAsking || this.inDoubtWith !== null || this.isSeeking;
   }
 
-  /** A node that is alone, but should be in another cluster, refuses client writes. Returns the reason, or null. */
+  /** Returns why this node refuses client writes if it runs alone, but should be in another cluster; else null. */
   whyApart(): string | null {
     if (this.misplaced !== null) return this.misplaced.message;
     if (!this.isSeeking || this.refusal?.code !== "has-data") return null;

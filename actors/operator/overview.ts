@@ -21,7 +21,7 @@ import { LIMITS } from "../runtime/limits.ts";
 
 /** The most members that are asked for one overview. In a larger cluster, the members take turns. */
 const MOST_ASKED = 10;
-/** A member's report expires after this time. If the members take turns, it is multiplied by the number of turns. */
+/** A member's report expires after this time, multiplied by the number of overviews needed to ask all members. */
 const STALE_MS = 20_000;
 
 /** A node's report about itself. When an actor of the node restarts, its counters begin at 0 again. */
@@ -79,7 +79,7 @@ const report = record({
   residentBytes: nullable(figure),
 });
 
-/** Validates the report of another member. This compiles only if the shape has exactly the fields of the type. */
+/** Validates the report of another member. This line compiles only if `report` has the same fields as `NodeSummary`. */
 export const summaryShape: Shape<NodeSummary> & Same<NodeSummary, Shaped<typeof report>> = report;
 
 /** A problem, and the addresses of the members that report it. */

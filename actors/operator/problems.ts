@@ -20,10 +20,12 @@ export interface Facts {
   readonly quorum: { readonly r: number; readonly w: number; readonly sloppy: boolean };
   readonly reach: ReadonlyMap<NodeId, Reach>;
   readonly isStopping: boolean;
-  /** The seeds that this node asks to admit it, and their last refusal; null if this node is a member already. */
+  /**
+   * The seed nodes that this node asks for admission, and their last refusal; null if this node is already a member.
+   */
   readonly asks: { readonly seeds: readonly string[]; readonly refusal: Refused | null } | null;
   readonly isFenced: boolean;
-  /** Whether it is confirmed that this node does not run on an old backup. Until then its reads do not count for R. */
+  /** Whether other members have confirmed that this node's data is no old copy. Until then, it does not count for R. */
   readonly isConfirmed: boolean;
   readonly votes: boolean;
   /** Why writes to the replica store, or to the node's other files, fail: a full disk or an earlier I/O error. */
@@ -113,7 +115,7 @@ function notLetIn({ asks, address, directory }: Facts): Finding | null {
   const why = refusal === null ? `no answer from ${seeds.join(", ")}` : `${refusal.by}: ${refusal.message}`;
   const message =
     `this node has not joined the cluster yet; it keeps trying, and refuses writes until then (${why})`;
-  // If the join was refused for a different setting, the message ends with the flag that fixes it. Extract that flag.
+  // If a setting differs from the cluster's, the refusal ends with the command-line flag to use. Extract that flag.
   const [flag] = refusal?.code === "mismatch" ? /--[\w-]+ [\w.-]+$/.exec(refusal.message) ?? [] : [];
   const help = flag === undefined ? run("health", seed, "see whether that node is well") : {
     purpose: `stop this node, remove ${directory} (it has no keys), and start the node again with`,
@@ -276,7 +278,7 @@ function members(facts: Facts): Finding[] {
   });
 }
 
-/** If there is no news of a member, it is assumed to be alive, as in the gossiper. */
+/** Returns whether a member can be reached. A member that gossip has not mentioned yet counts as alive. */
 function reachOf({ node, reach }: Facts, id: NodeId): Reach {
   return id === node ? "alive" : reach.get(id) ?? "alive";
 }
@@ -315,7 +317,7 @@ function changeWaits(facts: Facts): Finding | null {
   ]);
 }
 
-/** Returns the members that the membership change needs now. Each has the codes of the problems that would stop it. */
+/** Maps each member that the membership change now waits for to the problems of this member that would block it. */
 export function neededByChange(ring: Ring): Map<NodeId, readonly ProblemCode[]> {
   const needed = new Map<NodeId, readonly ProblemCode[]>();
   if (ring.change === null) return needed;

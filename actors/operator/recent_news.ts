@@ -7,7 +7,7 @@ export interface News {
   readonly atMs: number;
   /** `membership`: a join or leave. `member`: a member fails, returns or restarts. `problem`: any other problem. */
   readonly kind: "membership" | "member" | "problem";
-  /** Whether the news is good; null if it is neither good nor bad. */
+  /** True for a good event, false for a bad one; null if the event is neither. */
   readonly isGood: boolean | null;
   readonly text: string;
 }
@@ -33,7 +33,7 @@ export class History {
 
 function append<T>(list: T[], more: readonly T[], most: number): void {
   list.push(...more);
-  // Removing entries at the beginning moves all others. So do it rarely, and remove many at once.
+  // Removing the first entries of an array shifts all other entries. So trim the list rarely, by many entries at once.
   if (list.length > 1.1 * most) list.splice(0, list.length - most);
 }
 

@@ -28,7 +28,7 @@ import type { Refused } from "./problems.ts";
 /** The first delay before a node asks its seeds again. It doubles each time, up to `SEEK_MAX_MS`. */
 const SEEK_MIN_MS = 500;
 const SEEK_MAX_MS = 15_000;
-/** Nodes that start together find each other within this time. If it takes longer, the log warns. */
+/** Nodes that start together should form a cluster within this time. After it, a failed join is logged as a warning. */
 const START_MS = 10_000;
 
 export class Seeds {
@@ -41,7 +41,7 @@ export class Seeds {
     if (self.options.seeds.length > 0) self.context.after(0, "seek", { waitMs: SEEK_MIN_MS });
   }
 
-  /** Asks all seeds once, and again after a random delay of up to `waitMs`. */
+  /** Contacts the seeds to find the cluster or its members. Schedules the next attempt, at most `waitMs` later. */
   async seek(waitMs: number): Promise<void> {
     const { context, candidacy } = this.self;
     try {
@@ -50,7 +50,8 @@ export class Seeds {
         this.#stopSeeking();
         await this.#findMembers(ring);
       } else {
-        // Two nodes that could not reach each other may each have founded a cluster. If so, join the other cluster now.
+        // This node and a seed may each have founded a cluster while they could not reach each other. If the seed's
+        // cluster has several members, try to join it now.
         candidacy.isSeeking ||= await this.#isApart();
         if (candidacy.isSeeking) await this.#findCluster();
       }
@@ -71,7 +72,9 @@ export class Seeds {
     ringManager.tell("refence", {});
   }
 
-  /** If a member cannot be reached, asks each seed for its own address. A seed may be a member that has moved. */
+  /**
+   * If a member is unreachable, asks each seed for the seed's address. The seed may be that member at a new address.
+   */
   async #findMembers({ clusterId }: Ring): Promise<void> {
     const { context, options: { seeds, others, addresses } } = this.self;
     const links = await context.ref<LinksProtocol>("peers").ask("describe", {}, ASK);

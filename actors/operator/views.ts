@@ -1,4 +1,4 @@
-/** The operator's answers to questions about the node, the cluster and a key. */
+/** Answers an administrator's questions about the node, the cluster and a key. */
 
 import type { NodeId } from "../objects/ids.ts";
 import {
@@ -30,7 +30,7 @@ import type { Problem } from "./verdict.ts";
 /** How long an overview waits for the reports of members. Reports that arrive later are used for the next overview. */
 const WAIT_MS = 300;
 const REPORT = { timeoutMs: 2_000 };
-/** How long `status` waits for the report of a member that a membership change needs. */
+/** How long a status request waits for the report of a member that may be holding up a membership change. */
 const OBSTACLE = { timeoutMs: 1_000 };
 /** A summary or overview is cached for this long, because many members or users may ask for it at once. */
 export const FRESH_MS = 900;
@@ -89,8 +89,9 @@ export async function status(self: Operator, health: Health): Promise<NodeStatus
 }
 
 /**
- * Finds the live members that hold up a membership change, for example with a full disk. Only such a member knows its
- * problem, so this asks for its report. The health check finds the members that are `away` by itself.
+ * Finds the live members that hold up a membership change, for example with a full disk. Each member knows only its own
+ * problems, so this function asks for the members' reports. It skips the members that are `away`, because the health
+ * check already reports them.
  */
 async function obstaclesToChange(self: Operator, ring: Ring, away: readonly NodeId[]): Promise<Problem[]> {
   const needed = neededByChange(ring);

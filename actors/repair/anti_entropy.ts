@@ -28,7 +28,9 @@ export type RepairStatus = {
   readonly partitions: number;
   /** Partitions that were not yet compared successfully with all other owners since the actor started. */
   readonly unknown: number;
-  /** The time since a partition's last successful comparison, as the maximum over all partitions; null if none yet. */
+  /**
+   * The longest time since any partition was last compared with all its other owners; null if none was compared yet.
+   */
   readonly oldestWholeMs: number | null;
   /** How often differences between two owners were repaired. Comparisons without a difference do not count. */
   readonly exchanges: number;
@@ -104,7 +106,7 @@ class AntiEntropy {
   /** For each pair of a partition and another owner: this node's digest in the last round, if that owner answered. */
   readonly #lastDigests = new Map<string, Uint8Array>();
   #ring: Ring | null = null;
-  /** The comparisons to make under `#ring`: for each partition of this node, one entry per other owner. */
+  /** The comparisons to make, computed from `#ring`: for each partition of this node, one entry per other owner. */
   #shared: readonly (readonly Pair[])[] = [];
   readonly #counts = { exchanges: 0, failures: 0, keysRepaired: 0, bytesExchanged: 0 };
 

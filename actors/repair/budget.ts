@@ -142,7 +142,7 @@ export class Budget {
     this.#timer = this.clock.after(waitMs, () => this.#serve());
   }
 
-  /** Takes bytes from the budget, even if it has fewer left. Otherwise a large request would never be served. */
+  /** Takes bytes from the budget, which may become negative. Otherwise a large transfer could wait forever. */
   #take(sizeBytes: number): void {
     this.#availableBytes -= sizeBytes;
     this.#spentBytes += sizeBytes;

@@ -8,7 +8,7 @@ import { equalBytes } from "../runtime/bytes.ts";
 import { flag, integer, type ProtocolOf, record, type Shaped, text } from "../runtime/shape.ts";
 import { LIMITS } from "../runtime/limits.ts";
 
-/** A random id of a member's store. It changes at every start and loss of data. Its name on the wire is `life`. */
+/** A store's random id, which changes whenever the store starts or loses data. On the wire it is called `life`. */
 const runId = text(64);
 
 /** A member's report at the start of a round of tombstone collection. `ring` is the epoch of its ring. */
@@ -36,7 +36,7 @@ export type Step = Shaped<typeof step.body>;
 export type CollectionStatus = RoundsReport & {
   /** The member that leads the rounds of tombstone collection; null during a membership change. */
   readonly leader: NodeId | null;
-  /** For people: what the tombstone collection is doing, or why its last round ended. */
+  /** A text for operators: what the tombstone collection is doing, or why its last round ended. */
   readonly says: string;
   /** Members that prevent the tombstone collection, as far as this node knows. */
   readonly waitedFor: readonly NodeId[];
@@ -44,13 +44,13 @@ export type CollectionStatus = RoundsReport & {
 
 export const COLLECTOR_MESSAGES = {
   list: { body: record({ ring: integer(1) }), reply: report },
-  /** Starts a round of tombstone collection. The node tags all objects that it reads or creates with its number. */
+  /** Start a round of tombstone collection. From now on, tag each object read or created with the round's number. */
   announce: step,
   /** From now on, let the hint store refuse objects from before this round of tombstone collection. */
   close: step,
   /** From now on, let the replica store refuse objects from before this round of tombstone collection. */
   seal: step,
-  /** Ask all owners to remove the listed tombstones and write history. Returns how many copies were changed. */
+  /** Ask all owners to remove the tombstones and old metadata that `list` found. Returns how many copies changed. */
   collect: { body: step.body, reply: record({ removed: integer(0) }) },
 };
 
@@ -75,9 +75,10 @@ export const COLLECTOR_CORE = {
   /** The pause between two rounds of tombstone collection. It varies at random by up to a quarter. */
   everyMs: 60_000,
   /**
-   * How long a round of tombstone collection waits before stores refuse objects from before the round. By then no older
-   * message can arrive: every request and its retry have timed out, and every stalled connection was closed.
-   * Half of this time covers one client's deadline. A round also waits for that long before it is announced.
+   * How long the leader waits between announcing a round of tombstone collection and making stores refuse objects from
+   * before that round. By then every earlier request and its retry have timed out, and every stalled connection was
+   * closed. Before it announces the round, the leader also waits half this time, so that earlier writes reach their
+   * deadlines.
    */
   waitMs: 2 * LIMITS.deadlineMs + 2 * LIMITS.peerSilentMs,
 
@@ -89,8 +90,8 @@ export const COLLECTOR_CORE = {
     }),
 
   /**
-   * Returns the keys whose objects have the same hash on the disks of all owners. Each key comes with its write
-   * history, if the first owner has reported one. Returns no keys if an owner did not answer.
+   * Returns the keys whose objects have the same hash on the disks of all owners. Each key comes with its removable
+   * metadata (`objects/history.ts`), if the first owner has reported any. Returns no keys if an owner did not answer.
    */
   agreed: (keys: readonly Uint8Array[], owners: readonly Hashes[]): RemovableKey[] =>
     keys.flatMap((key, at) => {

@@ -72,7 +72,7 @@ const MOST_LISTED = 16_384;
 export function collector(options: CollectorOptions): ActorSpec<CollectorProtocol> {
   return {
     name: "collector",
-    // Reentrant, so that a request that times out fails only its handler, and does not crash the actor.
+    // Reentrant, so that the actor does not crash if one of its asks times out. Only the handler that asked fails.
     reentrant: true,
     start(context) {
       const { core, collection } = options;
@@ -175,7 +175,7 @@ class Collector {
     return answers;
   }
 
-  /** Finds the keys from which all owners can remove tombstones or write history. Returns this member's report. */
+  /** Lists the keys whose tombstones or obsolete metadata all owners can remove. Returns this member's report. */
   async list(asked: number): Promise<Report> {
     const { collection, ring: ringOf } = this.options;
     const ring = ringOf();

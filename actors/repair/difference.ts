@@ -44,8 +44,8 @@ export interface KeyDifference {
 }
 
 /**
- * Compares two pages of keys, one from each replica. Returns the keys that differ, up to the end of the shorter page.
- * `next` is the key after which to continue; null at the end.
+ * Compares two pages of keys, one from each replica. Returns the keys that differ in the range that both pages cover.
+ * `next` is the key after which the comparison continues; null if no keys are left.
  */
 export function keyDifferences(
   mine: KeyPage,

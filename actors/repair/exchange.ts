@@ -51,7 +51,7 @@ export function storeOf(
   return context.ref<ReplicaStoreProtocol>(node === null ? actor : { node, actor });
 }
 
-/** The digests of a partition at this node and at another owner; null if unknown. */
+/** The root digests of a partition's hash tree, at this node and at another owner; null if unknown. */
 export type Roots = readonly [mine: Uint8Array | null, theirs: Uint8Array | null];
 
 /** Whether two owners have the same data; null if unknown. */
@@ -118,7 +118,7 @@ export interface Outcome {
   readonly ok: boolean;
   /** Whether the exchange ran to its end. Unlike `ok`, this is also true if damaged objects were skipped. */
   readonly isThrough: boolean;
-  /** For people: why `ok` is false. */
+  /** Why `ok` is false, as a text for operators. */
   readonly why: string | null;
   /** Keys for which at least one of the two replicas received something new. */
   readonly repaired: number;
@@ -207,7 +207,7 @@ class Exchange {
     return pieces;
   }
 
-  /** Asks the other owner for its digests of these pieces, and returns the ranges that differ. */
+  /** Asks the other owner for its digests of the given pieces of the hash tree. Returns the ranges that differ. */
   async #compare({ cuts, digests }: CutDigests): Promise<readonly Difference[]> {
     const { placement, theirs } = this.options;
     const other = await theirs.ask("treeDigests", { ...placement, cuts });

@@ -32,7 +32,7 @@ export const EXPIRER_CORE = {
 
 export interface ExpirerOptions {
   readonly ring: () => Ring;
-  /** The time on which most members agree (`actors/gossiper/cluster_clock.ts`); null while it is unknown. */
+  /** The cluster's time: the median of the members' wall clocks (`cluster_clock.ts`). Null while it is unknown. */
   readonly wallMs: () => number | null;
   readonly budget: Pick<Budget, "spend">;
   readonly core: typeof EXPIRER_CORE;

@@ -187,7 +187,8 @@ export class HashTree {
     if (leaves.at(-1)!.keys === 0) leaves.pop();
     else leaves.at(-1)!.upTo = inside.at(-1)!.key.slice();
     const rest: Leaf = { ...this.#leaves[index]! };
-    // If more keys were found than the whole leaf should have, its key count was wrong. So the rest must be read, too.
+    // If this part has more keys than were counted for the whole leaf, the count was wrong. Then the digest of the rest
+    // of the leaf cannot be computed by subtraction, and its keys must be read, too.
     rest.isKnown &&= found.keys <= rest.keys;
     if (rest.isKnown) add(rest, -found.keys, -found.low, -found.high);
     this.#replace(index, [...leaves, rest]);
@@ -242,7 +243,7 @@ export class HashTree {
   #indexOf(key: Uint8Array): number {
     let low = 0;
     let high = this.#leaves.length - 1;
-    // Try the last leaves first, because ascending keys often arrive a little out of order.
+    // Check the last two leaves before the binary search. New keys often ascend, but arrive a little out of order.
     for (let tries = 0; tries < 2 && high > 0; tries++, high--) {
       if (!isWithin(key, this.#leaves[high - 1]!.upTo)) return high;
     }

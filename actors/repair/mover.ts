@@ -86,8 +86,8 @@ async function drive(
 }
 
 /**
- * Whether a leaving node has handed over all data and hints, and knows ring version `since`. If `node` is null, checks
- * this node.
+ * Whether a leaving node has handed over all data and hints, and its ring has at least the epoch `since`. If `node` is
+ * null, checks this node.
  */
 export async function holdsNothing(
   refs: Pick<Context, "ref">,

@@ -80,7 +80,7 @@ export function refiller(options: RefillerOptions): ActorSpec<RefillerProtocol> 
 interface Source {
   /** The epoch of the owner's ring; -1 if the owner does not answer. */
   readonly epoch: number;
-  /** The id that the owner's store had before this node looked at the data of any owner. */
+  /** The id of the owner's store before any data was compared. The id changes if the store restarts or loses data. */
   readonly runId?: string | undefined;
   /** The partitions in which the owner has the same data as this node. */
   readonly same: ReadonlySet<number>;
@@ -151,10 +151,10 @@ class Refill {
 
   /** Fetches everything that an owner has in a partition. Returns false if data is still missing. */
   async #fetch(owner: NodeId, epoch: number, { partition, since }: Loss, source: Source): Promise<boolean> {
-    // Wait until the source knows the new ring. Until then it may accept writes without sending them to the new owners.
+    // Wait until this owner has the new ring. Before that, it may accept writes and not send them to the new owners.
     if (source.epoch < since) return false;
     if (source.same.has(partition)) return true;
-    // Compare again, because this node may just have fetched the same data from another owner.
+    // Compare the Merkle roots again, because this node may just have fetched the same data from another owner.
     const roots = (await rootsOf(this.context, owner, { epoch, partitions: [partition] })).roots[0]!;
     if (isEqual(roots)) return await this.#hasKeptAll(owner, source.runId);
     const { core, budget } = this.options;

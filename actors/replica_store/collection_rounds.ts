@@ -82,7 +82,9 @@ export class Collection {
     return { ...this.#rounds, isSure: this.#isSure };
   }
 
-  /** Starts a round of tombstone collection. False if it is not new, or if this node may have missed rounds. */
+  /**
+   * Starts a round of tombstone collection. False if `round` has already begun, or this node may have missed rounds.
+   */
   announce(round: number): Promise<boolean> {
     return this.#advance(this.#isSure && round > this.announced, { announced: round });
   }
@@ -102,14 +104,15 @@ export class Collection {
    * begins only after all members have finished the previous one. So if this node is behind, it joined later or has
    * lost its state.
    *
-   * If the node was sure of its numbers and is still behind, its disk may be a snapshot of its last run. The other
-   * members cannot notice that, because the snapshot lacks no start. It may hold values whose tombstones are gone.
+   * If this node believed that it was up to date but has missed a whole round, its disk may be an old snapshot, with
+   * deleted values whose tombstones are gone. Handshakes do not reveal a snapshot that was made after the node's latest
+   * start, because they only compare the starts of its process.
    */
   hear(from: NodeId, report: RoundsReport): void {
     const { trust } = this.options;
     if (trust.now.isLearningRounds) this.#learn(from, report);
     else if (report.sealed > this.announced) {
-      // Keep the old stamp until the next report, so that the store can mark its copies first.
+      // Adopt the newer round numbers only at the next report. The store must first mark its partitions as outdated.
       return void trust.note({ kind: "missedRound" });
     }
     const { closed, sealed } = report;
@@ -128,7 +131,7 @@ export class Collection {
     this.forgetReports();
   }
 
-  /** Forgets what the members have reported so far. The node must then hear from them again. */
+  /** Forgets the round numbers that other members have reported, so that only later reports count. */
   forgetReports(): void {
     this.#heard.clear();
   }

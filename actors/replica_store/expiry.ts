@@ -79,7 +79,7 @@ export class Expiry {
     const { entries, done } = await this.records.engine.scan(options);
     const due: ExpiredKey[] = [];
     let readBytes = 0;
-    // The second and later owners wait longer, so that the delete by the first owner can arrive.
+    // The second and later owners wait longer, so that usually only the first owner deletes an expired key.
     const patientMs = nowMs - TURN_MS * Math.max(0, turnOf(partition));
     for (const { key, record } of entries) {
       readBytes += key.length + record.length;

@@ -23,7 +23,7 @@ export interface IncompleteOptions {
   /** The epoch (version of the ring) in which a partition got its current owners. */
   readonly since: (partition: number) => number;
   readonly newLossId: () => string;
-  /** Saves a note for the next start that acknowledged writes may be missing. Rejects if saving fails. */
+  /** Records on disk that acknowledged writes may be missing, so that a restart knows it. Rejects if saving fails. */
   readonly onIncomplete: () => Promise<void>;
   readonly onComplete: () => void;
 }
@@ -80,7 +80,7 @@ export class IncompletePartitions {
     for (const partition of partitions) if (this.#canRefill(partition)) this.#losses.set(partition, loss);
   }
 
-  /** Saves a note that a partition lacks data. Call this before discarding records. If it returns false, keep them. */
+  /** Marks a partition as incomplete on disk. Discard records of the partition only after this has returned true. */
   async lose(partition: number): Promise<boolean> {
     if (!this.#canRefill(partition)) return true;
     this.lack([partition]);

@@ -60,7 +60,7 @@ export type Keep = LaidOut<typeof keep> & Traced;
 /** The fields that all requests to a replica have. */
 export type ReplicaRequest = Omit<ReplicaWrite, "stamp" | "object">;
 
-/** An absent stamp counts as 0. */
+/** The tombstone collection round in which a replica read an object. If it is undefined, 0 is written. */
 const heldStamp: Layout<number | undefined> = { ...stamp, write: (to, value) => stamp.write(to, value ?? 0) };
 const found = { stamp: heldStamp, object: rest };
 /** The replica does not have the key. */

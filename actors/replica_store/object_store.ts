@@ -81,7 +81,7 @@ export class ObjectStore extends Records {
     this.#coordinator(from).tell("replicaWrote", { ticket, replica: this.node, answer });
   }
 
-  /** Answers all writes of a group, which have either become durable or failed together. */
+  /** Answers all writes of one group commit. These writes have either become durable together or failed together. */
   #answerGroup(waiters: readonly Waiter[], answer: WriteAnswer): void {
     if (!answer.ok) return waiters.forEach((waiter) => this.answerWrite(waiter, answer));
     const stored = new Map<NodeId, number[]>();

@@ -37,11 +37,11 @@ export type ReplicaStoreCore = typeof REPLICA_STORE_CORE;
 
 export interface ReplicaStoreOptions {
   readonly node: NodeId;
-  /** Opens the storage engine, and reports to `trust` what the engine may have lost. */
+  /** Opens the storage engine. If the engine may have lost data, reports this loss to the option `trust`. */
   open(): Promise<Engine>;
-  /** Says how far the data directory can be trusted. The store reports to it what it has lost and regained. */
+  /** Tracks whether the data directory may lack writes or hold deleted data. The store reports losses and repairs. */
   readonly trust: TrustKeeper;
-  /** The state of tombstone collection. It decides which objects are too old to be accepted. */
+  /** This node's progress in tombstone collection. The store refuses old objects that could undo a collected delete. */
   readonly collection: Collection;
   /** Returns the newest ring, and whether client writes must wait until a vote on the next ring is over. */
   readonly current: () => CurrentRing;

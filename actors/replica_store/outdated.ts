@@ -31,7 +31,7 @@ export class OutdatedCopies {
     return await this.#saveList();
   }
 
-  /** Called when the copy of a partition was fetched again, or accepted as it is. */
+  /** Removes a partition's "possibly outdated" mark, after its copy was fetched again or accepted unchanged. */
   clear(partition: number): void {
     if (this.#partitions.delete(partition)) void this.#saveList();
   }

@@ -32,7 +32,7 @@ export class Ownership {
     this.takeRing(ring);
   }
 
-  /** Uses a new ring. Returns the partitions that belong to the node now, and did not belong to it before. */
+  /** Switches to a new ring. Returns the partitions that belong to the node now, and did not belong to it before. */
   takeRing(ring: Ring): number[] {
     const had = this.#owned;
     const isSame = ring.clusterId === this.ring.clusterId && ring.epoch === this.ring.epoch;
@@ -58,7 +58,7 @@ export class Ownership {
     return new Set(own.map(({ partition }) => partition));
   }
 
-  /** Whether a partition belongs to the node: the node owns it, will own it, or has just ceased to own it. */
+  /** Whether the node is an owner of the partition. While the partition moves, both old and new owners count. */
   has(partition: number): boolean {
     return this.#owned[partition] === true;
   }

@@ -75,17 +75,17 @@ export class Partitions {
     }, ring);
     this.takeRing(ring);
     this.#runId = this.#newId();
-    // The directory may have turned out to be an older copy while the engine was opening.
+    // While the engine was opening, the node may have learned that its data directory is an old backup.
     if (outdated === "all") this.loseAll();
     else if (missing !== "nothing") this.incomplete.loseAll();
   }
 
-  /** Whether the store accepts no objects for a partition now, because deleted values might come back. */
+  /** Whether the store refuses writes to a partition for now, because they could bring deleted values back. */
   isBarred(partition: number): boolean {
     return this.outdated.has(partition) || !this.options.trust.now.mayTake;
   }
 
-  /** Whether the store may send objects of a partition. It may not if they could be values that were deleted. */
+  /** Whether the store may send a partition's objects to other nodes. False if its copy may hold deleted values. */
   maySend(partition: number): boolean {
     return !this.outdated.has(partition) && this.options.trust.now.isConfirmed;
   }
@@ -120,7 +120,8 @@ export class Partitions {
     const ready = isPoisoned ? [] : [...awaited].filter((partition) => !this.incomplete.lacks(partition));
     const since = ring.change?.since ?? ring.epoch;
     const incomplete = this.incomplete.list().losses.map(({ partition }) => partition);
-    // A scan skips damaged records, so newly found damage counts as a loss of data.
+    // A node that copies a partition from this store does not get the damaged records. So the reported id changes when
+    // new damage is found, as it does after any other loss of data.
     const runId = `${this.#runId} ${this.index.trees.damagedPlaces}`;
     return { epoch: ring.epoch, since, ready, incomplete, life: runId };
   }
@@ -179,8 +180,8 @@ export class Partitions {
 
   /**
    * Drops the partitions that no longer belong to this node. Their acknowledged writes have reached the new owners
-   * (`moves.ts`), but unacknowledged ones may be lost. The store must not claim to know lost versions, so it takes a
-   * new id for its entries in version vectors.
+   * (`moves.ts`), but unacknowledged ones may be lost. The store also takes a new id for its entries in version
+   * vectors. With the old id, the version vector of a later write would wrongly cover the lost versions.
    */
   dropOthers(): void {
     const { engine, dots, log } = this.objects;
@@ -293,7 +294,10 @@ export class Partitions {
     if (!this.objects.isClosed) this.incomplete.regain(partition, lossId);
   }
 
-  /** Drops a copy that may be outdated. The refiller then fetches the partition from the other owners. */
+  /**
+   * Drops this node's copy of a partition if it may hold deleted values. The actor `refiller` then fetches the
+   * partition from the other owners.
+   */
   async rebuild(partition: number): Promise<void> {
     if (!this.outdated.has(partition) || this.#dropping.has(partition)) return;
     const { dots, log } = this.objects;

@@ -1,6 +1,6 @@
 /**
- * The messages that remove tombstones and write history (`objects/history.ts`) from a replica store, and that ask how
- * reliable its data is. `actors/repair/collector.ts` and `actors/repair/refiller.ts` send them.
+ * The messages that remove tombstones and old metadata (`objects/history.ts`) from a replica store, and that ask
+ * whether the store has lost data. `actors/repair/collector.ts` and `actors/repair/refiller.ts` send them.
  */
 
 import { FIELD, PAGE_ENTRIES, placement } from "./store_protocol.ts";
@@ -19,10 +19,10 @@ import {
   type Shaped,
 } from "../runtime/shape.ts";
 
-/** The keys from which tombstones or write history can be removed, by partition. */
+/** The keys whose tombstones or old metadata (`objects/history.ts`) can be removed, by partition. */
 export type RemovableKeys = readonly { readonly partition: number; readonly keys: readonly Uint8Array[] }[];
 
-/** See `History` in `objects/history.ts`. */
+/** The old metadata of an object: unused version vector entries, and the ids of replaced writes (`History`). */
 const history = record({
   clock: list(record({ actor: hexId(16), counter: integer(1) }), LIMITS.clockEntries),
   replaced: bytes(LIMITS.replacedRequests * ENTRY_BYTES),
@@ -35,15 +35,15 @@ export const REMOVAL_MESSAGES = {
     reply: record({
       /** False if this replica cannot take part in the garbage collection of this partition's tombstones now. */
       ok: flag,
-      /** One object hash for each requested key; null if the object has no tombstones or write history to remove. */
+      /** One object hash for each requested key; null if the object has no tombstones or old metadata to remove. */
       hashes: list(nullable(FIELD.hash), PAGE_ENTRIES),
-      /** Only if `withHistories` is set: each key's write history. Null if its hash is null, or the reply is full. */
+      /** Only if `withHistories` is set: each key's old metadata. Null if its hash is null or the reply is full. */
       histories: optional(list(nullable(history), PAGE_ENTRIES)),
     }),
   },
   /**
-   * Remove tombstones and write history from objects that still have these hashes. If an object has another hash,
-   * remove only the history that the request lists in `history`. Returns how many objects were changed or removed.
+   * Remove tombstones and old metadata from objects that still have these hashes. If an object has changed, remove only
+   * the metadata that the request lists in `history`. Returns how many objects were changed or removed.
    */
   remove: {
     body: record({
@@ -52,7 +52,7 @@ export const REMOVAL_MESSAGES = {
     }),
     reply: record({ removed: integer(0, PAGE_ENTRIES) }),
   },
-  /** Report how reliable the data of the store is. */
+  /** Report which partitions of the store are incomplete, and how much data may be lost. */
   standing: {
     body: record({}),
     reply: record({
@@ -82,13 +82,13 @@ export interface StoreRun {
 
 export type RemovalProtocol = ProtocolOf<typeof REMOVAL_MESSAGES> & {
   describeRun: [Record<never, never>, StoreRun];
-  /** List at most `most` keys from which tombstones or write history can be removed. Never sent to a peer. */
+  /** List at most `most` keys whose tombstones or old metadata can be removed. Never sent to a peer. */
   listRemovable: [{ most: number }, RemovableKeys];
   /** Rewrite the damaged files of the store. Never sent to a peer. */
   mend: [Record<never, never>, void];
   /**
-   * Decides about a partition that may be outdated. If `isRebuilt` is true, the store must drop its copy and fetch the
-   * partition again. Otherwise it keeps the copy. Never sent to a peer.
+   * Tells the store what to do with a partition whose copy may be outdated. If `isRebuilt` is true, the store must drop
+   * its copy and fetch the partition again. Otherwise it keeps the copy. Never sent to a peer.
    */
   resolve: [{ partition: number; isRebuilt: boolean }, void];
 };

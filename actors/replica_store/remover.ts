@@ -1,7 +1,8 @@
 /**
- * Removes tombstones and write history (`objects/history.ts`) from a replica store, in three steps: list the keys from
- * which something can be removed, report the hashes of their durable objects, and remove the data if all owners have
- * the same hashes. `actors/repair/collector.ts` decides when each step happens.
+ * Removes history from the objects of a replica store. History is the data that serves only to recognise older copies
+ * of an object, such as tombstones (`objects/history.ts`). There are three steps: list the keys with removable history,
+ * report the hashes of their durable objects, and remove the history if all owners have the same hashes.
+ * `actors/repair/collector.ts` decides when each step happens.
  */
 
 import { encodeObject } from "../objects/codec.ts";
@@ -33,18 +34,18 @@ export interface RemoverParts {
   readonly partitions: Pick<Partitions, "positionIn" | "isSound" | "onDamaged">;
 }
 
-/** A record with tombstones or write history that can be removed. If it is damaged, `object` and `hash` are null. */
+/** A record with tombstones or other removable metadata. If the record is damaged, `object` and `hash` are null. */
 type Found =
   | { readonly record: EncodedObject; readonly object: StoredObject; readonly hash: Uint8Array }
   | { readonly record: EncodedObject; readonly object: null; readonly hash: null };
 
-/** The most entries of all histories in one message. They take about 1 MiB. */
+/** The most version vector entries and replaced request ids in one reply with hashes. They take about 1 MiB. */
 const HISTORY_ENTRIES = 32_768;
 
 export class Remover {
   constructor(readonly parts: RemoverParts) {}
 
-  /** Lists keys with removable tombstones or write history, in the partitions whose first owner is this node. */
+  /** Lists keys with tombstones or other removable metadata, in the partitions whose first owner is this node. */
   list(most: number): RemovableKeys {
     const { index: { tombstones, histories }, partitions: copies } = this.parts;
     let left = most;
@@ -58,8 +59,8 @@ export class Remover {
   }
 
   /**
-   * Returns the hashes of the objects under these keys, as soon as the objects are durable. Only objects that can be
-   * cleaned up get a hash: deleted objects, and objects with a long write history. The other keys get null.
+   * Returns the hashes of the objects under these keys, as soon as the objects are durable. Only deleted objects, and
+   * objects with much metadata about replaced writes, get a hash. The other keys get null.
    */
   async hashes(placement: Placement, keys: readonly Uint8Array[], withHistories = false): Promise<Hashes> {
     const { objects, partitions } = this.parts;
@@ -85,7 +86,7 @@ export class Remover {
       : NO_HASHES;
   }
 
-  /** Removes tombstones and write history: see the message `remove`. Returns how many objects lost something. */
+  /** Removes tombstones and metadata about replaced writes. Returns how many objects were removed or shortened. */
   async remove({ partition, epoch, keys }: Removal): Promise<{ removed: number }> {
     const { core, objects, index: { trees, tombstones, histories }, partitions } = this.parts;
     if (!partitions.isSound({ partition, epoch })) return { removed: 0 };
@@ -101,8 +102,8 @@ export class Remover {
       }
     }
     // Damaged records are removed too. Before that, mark the partition as incomplete, so that the store fetches the
-    // lost objects from other replicas. The store also takes a new actor id, because otherwise its next version of the
-    // key would seem to replace the versions that it has lost.
+    // lost objects from other replicas. The store also takes a new id in version vectors, because otherwise its next
+    // version of the key would seem to replace the versions that it has lost.
     const isDamaged = gone.some(({ found }) => found.object === null);
     if (isDamaged) this.parts.dots.renew();
     if (gone.length === 0 || isDamaged && !await partitions.onDamaged(partition)) return { removed: 0 };

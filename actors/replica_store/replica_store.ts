@@ -76,7 +76,7 @@ class ReplicaStore {
       isMisplaced: (placement) => partitions.ownership.isMisplaced(placement),
       onDamaged: (partition) => partitions.onDamaged(partition),
     });
-    // The writes under way must not count what this store acknowledged before it lost its data.
+    // This store may have lost data. Tell the coordinator not to count the store's earlier acknowledgements towards W.
     if (options.trust.now.missing !== "nothing") {
       context.ref<CoordinatorProtocol>("coordinator").tell("peerLost", { node });
     }
@@ -108,7 +108,7 @@ class ReplicaStore {
       tidy: () => partitions.dropOthers(),
       loseAll: () => partitions.loseAll(),
       listIncomplete: () => partitions.losses(),
-      // Do not await this, so that the store can answer clients meanwhile.
+      // Do not await `onRefilled`, so that the store can answer clients meanwhile.
       refilled: (loss) => void partitions.onRefilled(loss),
       fence: ({ raised, ifEmpty }) => {
         const holdsData = !this.#objects.isClosed && engine.partitions().length > 0;
@@ -170,7 +170,7 @@ class ReplicaStore {
         return removed;
       },
       standing: () => partitions.standing(),
-      // Do not await this. It takes long, and the store must answer clients meanwhile.
+      // Do not await the rewrite of damaged files. It takes long, and the store must answer clients meanwhile.
       mend: () => void partitions.mend(),
       resolve: ({ partition, isRebuilt }) =>
         isRebuilt ? partitions.rebuild(partition) : partitions.outdated.clear(partition),
@@ -276,7 +276,8 @@ class ReplicaStore {
       (core.isStale(body.stamp, collection.sealed) ? { code: "collected" } : null) ??
       (this.#partitions.isBarred(body.partition) ? { code: "unavailable" } : null);
     // Fast path: do not decode an object with a single plain value (`simple.ts`). Take the slow path if the object's
-    // version vector has a counter for this store that the store has not issued yet. The store then needs a new id.
+    // version vector has a counter for this store that the store has not issued yet. The slow path then gives the store
+    // a new id in version vectors, so that no counter is issued twice.
     const isSimple = refusal === null && core.isSimple(body.object) &&
       counterIn(body.object, objects.dots.actorId) <= objects.dots.issued;
     const incoming = isSimple ? null : objects.accept(body, refusal);

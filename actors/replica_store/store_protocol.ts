@@ -88,14 +88,14 @@ export interface VersionRequest extends Placement, Traced {
   readonly replace?: boolean | undefined;
   /** The media type of the value. */
   readonly contentType?: string | undefined;
-  /** When the stored value was written. Only set if this write changes its expiry time or deletes it as expired. */
+  /** When the existing value was first written. Set only if this write changes its expiry, or deletes it as expired. */
   readonly ageMs?: number | undefined;
   /** Whether the write is an increment. Then `value` is the amount, as decimal text. */
   readonly adds?: boolean | undefined;
   /** All retries of the client's write have the same id. */
   readonly requestId: RequestId;
   readonly ticket: number;
-  /** After this time the store creates no version: the coordinator may have asked another node to do it. */
+  /** After this time the store refuses the request, because the coordinator may have sent it to another node. */
   readonly deadline: number;
   /**
    * Whether the coordinator has already fetched the key from the other replicas. If so, the version is created even if
@@ -127,7 +127,7 @@ export type VersionAnswer =
 
 /** The partitions whose copies must be repaired with data from other owners. */
 export interface Losses {
-  /** The ring that names the other owners of the partitions below. */
+  /** The ring in which to look up the other owners of the listed partitions. */
   readonly ring: Ring;
   /** The partitions that must be fetched from other owners. */
   readonly losses: readonly Loss[];
@@ -158,9 +158,9 @@ export const REPLICA_STORE_MESSAGES = {
       epoch: integer(1),
       since: integer(1),
       ready: FIELD.partitions,
-      /** The partitions that the store still has to fetch. Older releases do not send them. */
+      /** The partitions that the store still has to fetch. Older releases do not send this field. */
       incomplete: optional(FIELD.partitions),
-      /** The store's `runId`, under its name on the wire. Older releases do not send it. */
+      /** An id that changes when the store restarts or loses data (`runId`). Older releases do not send this field. */
       life: optional(text(64)),
     }),
   },

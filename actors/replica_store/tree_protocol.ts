@@ -24,7 +24,7 @@ import {
   type Shaped,
 } from "../runtime/shape.ts";
 
-/** Limits the partitions in one `treeRoots` request, and the key range boundaries in one `treeDigests` request. */
+/** The most partitions in one `treeRoots` request, and the most key range boundaries in one `treeDigests` request. */
 export const TREE_ITEMS = 1024;
 
 const cut = nullable(FIELD.key);

@@ -132,7 +132,7 @@ export class Trees {
     this.#settle(partition, tree);
   }
 
-  /** Discards a partition's hash tree after a drop. A new tree is built from any records that remain. */
+  /** Discards the hash tree of a partition that was dropped. A new tree is built from any records that remain. */
   forget(partition: number): void {
     this.#leftOut.delete(partition);
     this.resurvey(partition);
@@ -245,7 +245,7 @@ export class Trees {
     this.parts.objects.log.error(message, { partition });
   }
 
-  /** Reads and hashes a batch of records; null on failure. With `isMet`, the records are known and are not decoded. */
+  /** Reads and hashes a batch of records; null on failure. `isMet`: an earlier scan saw them, so skip decoding. */
   async #read(partition: number, after: Cut, limits: Limits, isMet = false): Promise<Slice | null> {
     const { core, objects } = this.parts;
     if (objects.isClosed) return null;

@@ -1,7 +1,7 @@
 /**
- * An index of the keys in a replica store: the hash trees, the keys with tombstones or write history that can be
- * removed, and the times at which values expire. Every write updates it. After a start, the store reads all records to
- * build the hash trees (`trees.ts`), and also fills this index.
+ * An index of the keys in a replica store: the hash trees, the keys with tombstones or old metadata that can be
+ * removed, and the times at which values expire. Every write updates the index. After a start, the store reads all
+ * records to build the hash trees (`trees.ts`), and also fills the rest of the index.
  */
 
 import type { EncodedObject } from "../objects/ids.ts";
@@ -19,7 +19,7 @@ import { Trees } from "./trees.ts";
 const MOST_OF_ONE = 1_000;
 const MOST = 65_536;
 
-/** The pause between two steps of building the hash trees. After a failed step, it is `SURVEY_AGAIN_MS`. */
+/** The pause between two steps of building the hash trees. A failed step is retried after `SURVEY_AGAIN_MS`. */
 const SURVEY_PAUSE_MS = 1;
 const SURVEY_AGAIN_MS = 1_000;
 
@@ -49,7 +49,7 @@ export class KeyIndex {
 
   /**
    * Updates the index after a write. `object` is the decoded new object. The caller may pass null if the object has no
-   * tombstone, expiry time or write history. `before` is the old record: null if there was none, undefined if damaged.
+   * tombstone, expiry time or old metadata. `before` is the old record: null if there was none, undefined if damaged.
    */
   onWrite(
     { partition, key }: { readonly partition: number; readonly key: Uint8Array },
@@ -67,7 +67,7 @@ export class KeyIndex {
     this.trees.forget(partition);
   }
 
-  /** The lists of keys to clean up are limited. Rescans a partition that had more such keys, once its list is empty. */
+  /** Rescans a partition for keys to clean up that did not fit in {@link KnownKeys}, once those that fit are done. */
   surveyExhausted(): void {
     for (const known of [this.tombstones, this.histories]) {
       const partition = known.takeExhausted();
@@ -96,12 +96,13 @@ export class KeyIndex {
 }
 
 /**
- * The keys that need cleanup; the predicate `isOne` selects them. When the set is full, further keys are left out.
- * After the remembered keys of a partition are cleaned up, the store scans the partition again to find the rest.
+ * A bounded set of keys whose tombstones or old metadata can be removed. The predicate `isOne` selects these keys. When
+ * the set is full, further keys are left out. After the remembered keys of a partition are cleaned up, the store scans
+ * the partition again to find the rest.
  */
 export class KnownKeys {
   size = 0;
-  /** The number of keys whose tombstones or write history were removed since the start. */
+  /** The number of keys whose tombstones or old metadata were removed since the store started. */
   collected = 0;
   /** Partitions that have more keys to clean up than can be remembered. */
   readonly #more = new Set<number>();
@@ -141,7 +142,10 @@ export class KnownKeys {
     this.#more.delete(partition);
   }
 
-  /** Returns a partition to rescan: some of its keys did not fit in this set, and the rest are gone. Null if none. */
+  /**
+   * Returns a partition to rescan, or null. A partition needs a rescan if some of its keys did not fit in this set, and
+   * the set now holds none of its keys.
+   */
   takeExhausted(): number | null {
     if (this.size >= MOST) return null;
     for (const partition of this.#more) {

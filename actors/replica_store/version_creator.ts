@@ -23,7 +23,7 @@ import type { RecordTrouble } from "./records.ts";
 
 /** The place where the versions of a key are stored: the replica store, or the hints for one node. */
 export interface KeyStorage {
-  /** The number of the current garbage collection round for tombstones. Each new version is sent with this number. */
+  /** The current round of tombstone collection. A new version carries it, so that replicas can refuse old objects. */
   stamp(): number;
   /** Returns the record of the key, null if there is none, or why it cannot be read. */
   read(body: VersionRequest): EncodedObject | null | RecordTrouble;
@@ -48,11 +48,11 @@ export interface CreatorOptions
   ring(): Ring;
   /** Whether client writes are refused until the members have agreed on the next ring. */
   isFenced(): boolean;
-  /** Whether a partition accepts no objects now, because its copy may be outdated. */
+  /** Whether the store refuses writes to a partition for now, because its copy of the partition may be outdated. */
   isBarred(partition: number): boolean;
-  /** Whether the sender routed the request by a ring in which the partition has different owners. If so, refuse it. */
+  /** Whether the request must be refused, because its sender used a ring in which the partition has other owners. */
   isMisplaced(placement: Placement): boolean;
-  /** Called when a record of the partition is damaged. */
+  /** Reports a damaged record in the partition. Resolves to false if the report cannot be saved on disk. */
   onDamaged(partition: number): Promise<boolean>;
 }
 
@@ -120,7 +120,7 @@ export class VersionCreator {
     }
     const expiresMs = this.#expiryOf(body);
     const nowMs = adds || ageMs !== undefined ? this.options.wallMs() : undefined;
-    // Without the time, this node might add to a counter that has expired. The increment would then be lost.
+    // A node that does not know the cluster's time might add to an expired counter. The increment would then be lost.
     const mayHaveExpired = nowMs === null && held?.siblings.some(canExpire);
     if (expiresMs === null || mayHaveExpired) {
       return this.#refuse(body, "unavailable", "this node does not know the cluster's time yet");

@@ -38,7 +38,7 @@ export interface WriteTerms extends Omit<PutTerms, "context"> {
   readonly requestId?: RequestId;
 }
 
-/** Random bytes at the beginning of each request id. */
+/** The number of random bytes at the beginning of each request id. */
 const PREFIX_BYTES = 10;
 
 /** The parts of an actor's context that {@link CoordinatorClient} uses. */

@@ -67,7 +67,7 @@ export interface Acceptor {
   readonly promised: Ballot | null;
   /** The last ring that this member accepted, and its ballot. */
   readonly accepted: { readonly ballot: Ballot; readonly ring: Ring } | null;
-  /** The ballot that made this member block client writes until the vote ends; null if writes are not blocked. */
+  /** The Paxos ballot for which this member blocks client writes until the next ring is chosen; null if none. */
   readonly fenced: Ballot | null;
 }
 

@@ -234,7 +234,7 @@ function without(ring: Ring, gone: NodeId | null): Ring {
   return { ...ring, members, owners: translated(ring, members), removed: [...ring.removed, gone].sort() };
 }
 
-/** The owner lists of a ring, as indexes into the member list `into`. */
+/** Returns the owners of each partition of a ring, as indexes into another member list, `into`. */
 function translated({ members, owners }: Ring, into: readonly Member[]): number[][] {
   const to = members.map((member) => into.findIndex(({ id }) => id === member.id));
   return owners.map((list) => list.map((index) => to[index]!));

@@ -59,8 +59,8 @@ export function plan(
     const cells = `${members.length} members times ${ring.partitions} partitions`;
     return refused("too-large", `${cells} is more than ${LIMITS.claimCells}`);
   }
-  // If a new member replaces an old one, pretend that it already owns the old member's partitions. The assignment
-  // avoids moves, so the new member inherits most of them.
+  // If a new member replaces an old one, pretend that it already owns the old member's partitions. `claim` avoids
+  // moving partitions, so the new member keeps most of them.
   const before = joining === null || leaving === null
     ? ring.members
     : ring.members.map((member) => member.id === leaving ? joining : member);
@@ -74,7 +74,7 @@ export function plan(
   return { ok: true, next, begun, moves: movesBetween(ring, next), violations: violationsOf(next) };
 }
 
-/** The copies that must be made to get from one assignment to another. */
+/** Returns the partitions that must be copied to new owners when the ownership changes from `before` to `after`. */
 export function movesBetween(before: Ownership, after: Ownership): Move[] {
   return after.owners.flatMap((owners, partition) => {
     const old = before.owners[partition]!.map((owner) => before.members[owner]!.id);

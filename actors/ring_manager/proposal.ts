@@ -23,15 +23,15 @@ export interface ProposalInput {
   readonly ring: Ring;
   /** The proposed next ring. To end a vote that another proposer left unfinished, pass `unchanged(ring)`. */
   readonly next: Ring;
-  /** If true, every member must give its Paxos promise and must hold no data: see `commit.ts`. */
+  /** If true, the vote blocks client writes, and `next` is proposed only if all members promise and hold no data. */
   readonly fence: boolean;
-  /** Higher than every ballot that the proposer knows. */
+  /** The Paxos ballot of this proposal. It is higher than every other ballot that the proposer knows. */
   readonly ballot: Ballot;
 }
 
 export type ProposalOutcome =
   | { readonly kind: "committed" }
-  /** Another ring was chosen. Make a new plan from that ring. */
+  /** The members have chosen another ring. The caller must plan its membership change again, from that ring. */
   | { readonly kind: "superseded" }
   /** A member has agreed to a higher ballot. Try again after a random delay. The proposed ring may still be chosen. */
   | { readonly kind: "outbid"; readonly promised: Ballot }
@@ -52,18 +52,18 @@ const WAIT: Step = { kind: "wait" };
 
 /** The proposer's state in one ballot. Replies can arrive in any order, and more than once. */
 export class Proposal {
-  /** The request of phase 1, for every member, including the proposer. */
+  /** The Paxos prepare request (phase 1). It is sent to every member, including the proposer. */
   readonly request: PrepareRequest;
   readonly #members: ReadonlySet<NodeId>;
   /** The members that have agreed to this ballot in phase 1, and whether each of them holds data. */
   readonly #promises = new Map<NodeId, boolean>();
   readonly #accepted = new Set<NodeId>();
-  /** The members that answered, but do not vote. */
+  /** The members that answered the prepare request, but refused to vote. */
   readonly #abstained = new Set<NodeId>();
   /** The highest-ballot ring that a member reports as accepted. Paxos requires proposing it instead of our own ring. */
   #pending: { readonly ballot: Ballot; readonly ring: Ring } | null = null;
   #value: Ring | null = null;
-  /** Why the change was abandoned. It is reported after the vote on a no-op ring, which unblocks client writes. */
+  /** Why the membership change was abandoned. Reported only after a vote on a no-op ring has unblocked writes. */
   #verdict: ProposalOutcome | null = null;
   #isOver = false;
 

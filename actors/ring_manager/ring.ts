@@ -37,7 +37,7 @@ export type Motion = {
 
 /** A membership change that is under way. */
 export type RingChange = {
-  /** The epoch of the first ring of this change. It identifies the change. */
+  /** The ring version (epoch) in which this membership change began. This number identifies the change. */
   readonly since: number;
   readonly joining: NodeId | null;
   /** The member that leaves when all its partitions have moved. */
@@ -192,7 +192,7 @@ function checkOwners(ring: Ring): string | null {
   return null;
 }
 
-/** Returns how many owners a partition may have. During a join or leave, the old and the new number are both valid. */
+/** Returns the valid numbers of owners per partition. During a join or leave, the old and the new number are valid. */
 function copiesOf({ n, members, change }: Ring): ReadonlySet<number> {
   const isGrowingOrShrinking = change !== null && (change.joining ?? change.leaving) !== null;
   const least = isGrowingOrShrinking ? members.length - 1 : members.length;

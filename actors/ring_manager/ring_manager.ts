@@ -1,6 +1,6 @@
 /**
- * The ring manager: keeps this node's ring and its vote on disk, and tells the other actors of this node when the ring
- * changes. `commit.ts` explains the vote. `actors/operator/admit.ts` proposes new rings.
+ * The ring manager keeps this node's ring on disk, and also its Paxos vote on the next ring (`commit.ts`). It tells the
+ * other actors of this node when the ring changes. `actors/operator/admit.ts` proposes new rings.
  */
 
 import { EngineError } from "../../storage/engine.ts";
@@ -33,17 +33,17 @@ export const RING_MANAGER_CORE = { learnRing, onAccept, onPrepare };
 export interface RingManagerOptions {
   readonly node: NodeId;
   load(): Acceptor;
-  /** Says whether this member may vote. It may not if it could have forgotten an earlier vote. */
+  /** Says whether this member may vote on the next ring. It may not if its disk could have lost an earlier vote. */
   readonly trust: TrustKeeper;
-  /** Resolves when the ring and the vote are durable. */
+  /** Saves the ring and this node's vote on the next ring. Resolves when both are durable. */
   save(vote: Uint8Array): Promise<void>;
-  /** Called when the ring or this node's vote has changed. The call comes before other local actors are told. */
+  /** Called when the ring or this node's vote on the next ring has changed, before other local actors are told. */
   readonly onCurrent: (current: CurrentRing) => void;
   readonly onRemoved: (wasLeaving: boolean) => void;
   readonly core: typeof RING_MANAGER_CORE;
 }
 
-/** A vote on the next ring may block client writes. After this time, the node tries to end the vote itself. */
+/** If a vote on the next ring blocks client writes for this long, the node asks for the outcome of that vote. */
 const FENCE_LEASE_MS = 10_000;
 const TICK_MS = 1_000;
 
@@ -65,7 +65,7 @@ type Inquirer = { inquire: [Record<never, never>, void] };
 
 class RingManager {
   #vote: Acceptor;
-  /** When a vote began to block client writes, or when this node last asked for the outcome of that vote. */
+  /** When a vote on the next ring began to block client writes, or when this node last asked for its outcome. */
   #fencedAt: number;
   /**
    * True if this node was joining a cluster and failed to save that cluster's ring. The ring may have reached the disk
@@ -166,7 +166,7 @@ class RingManager {
     return { ok: false, code: "has-data", message: "this node has received writes since it asked to join" };
   }
 
-  /** Saves a new ring or vote, and uses it only when it is durable. Returns false if it cannot be saved. */
+  /** Saves a new ring or a vote on the next ring, and uses it once it is durable. Returns false if saving fails. */
   async #remember(vote: Acceptor): Promise<boolean> {
     if (vote === this.#vote) return true;
     const before = this.#vote;
@@ -204,7 +204,7 @@ class RingManager {
     for (const actor of SUBSCRIBERS) this.context.announce<Subscriber, "ring">(actor, "ring", { ring });
   }
 
-  /** If the replica store is empty, blocks client writes to it. Returns whether it holds data; null if no reply. */
+  /** Blocks client writes if the replica store is empty. Returns whether the store has data; null without a reply. */
   async #raiseFence(): Promise<boolean | null> {
     const store = this.context.ref<ReplicaStoreProtocol>("replica_store");
     const asked = store.ask("fence", { raised: true, ifEmpty: true }, { timeoutMs: 2_000 });
@@ -212,7 +212,7 @@ class RingManager {
     return reply === null ? null : reply.holdsData;
   }
 
-  /** Makes the replica store refuse client writes if the vote requires it, and accept them otherwise. */
+  /** Tells the replica store whether to refuse client writes: during some votes on the ring, or an unsaved join. */
   #setFence(): void {
     const raised = this.#vote.fenced !== null || this.#isInDoubt;
     const fence = { raised, ifEmpty: false };

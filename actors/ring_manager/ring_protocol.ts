@@ -33,6 +33,6 @@ export type RingManagerProtocol = ProtocolOf<typeof RING_MANAGER_MESSAGES> & {
   install: [{ ring: Uint8Array }, { readonly ok: true } | Refusal];
   /** Tell the replica store again whether a vote on the ring blocks client writes. Never sent to a peer. */
   refence: [Record<never, never>, void];
-  /** Check whether a vote has blocked client writes for too long. Sent by the actor's own timer. */
+  /** Check whether a vote on the next ring has blocked client writes for too long. Sent by the actor's own timer. */
   tick: [Record<never, never>, void];
 };

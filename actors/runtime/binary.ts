@@ -102,7 +102,7 @@ export function text(length: Layout<number>): Layout<string> {
   };
 }
 
-/** Items after their count. If `count` is null, the items go on up to the end of the input. */
+/** An array: the number of items, then the items. If `count` is null, the items go on up to the end of the input. */
 export function array<T>(count: Layout<number> | null, item: Layout<T>): Layout<readonly T[]> {
   return {
     write(to, items) {
@@ -181,7 +181,7 @@ export function since<T, const B>(minor: number, inner: Layout<T>, before: B): L
   };
 }
 
-/** A boolean that is stored as the flag `mask`. */
+/** A boolean that is stored as the bit `mask` in the flags of its struct. */
 export function flag(mask: number): Layout<boolean> {
   return {
     mask,
@@ -202,12 +202,12 @@ export function option(yes: number, no = 0): Layout<boolean | undefined> {
   };
 }
 
-/** A field that may be absent. The flag `mask` says that it follows. */
+/** A field that may be absent. The bit `mask` in the struct's flags is set if the field is present. */
 export function optional<T>(mask: number, inner: Layout<T>): Layout<T | undefined> {
   return { ...flagged(mask, mask, inner, undefined), isOptional: true };
 }
 
-/** A field that may be null. `says` tells what it means if the flag `mask` is set: a value follows, or it is null. */
+/** A field that may be null. The flag bit `mask` is set if a value follows or if the field is null: `says` chooses. */
 export function nullable<T>(mask: number, says: "follows" | "null", inner: Layout<T>): Layout<T | null> {
   return flagged(mask, says === "follows" ? mask : 0, inner, null);
 }

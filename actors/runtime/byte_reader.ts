@@ -37,7 +37,7 @@ export class LayoutError extends Error {
 export class ByteReader {
   /** The bytes to read. */
   protected source: Uint8Array;
-  /** The minor version of the protocol in which the bytes were written. They have no fields of later versions. */
+  /** The minor version of the wire protocol that the sender used. Fields that later versions added are absent. */
   minor = 0;
   protected next = 0;
   /** The position after the last byte that may be read. */

@@ -26,7 +26,7 @@ const MOST_MESSAGES = 500;
 interface Repeated {
   beganAt: number;
   periodMs: number;
-  /** How often each variant of the message was repeated in this period. The key is the line's fields as text. */
+  /** Maps each set of fields (as text) to how often the message was repeated with these fields in this period. */
   variants: Map<string, number>;
   /** How many lines were counted and not written in this period. */
   skipped: number;
@@ -71,7 +71,7 @@ export class CountedLog implements Log {
 
   constructor(readonly options: CountedLogOptions) {}
 
-  /** Write the counts so far, and stop counting: from now on every line is written. */
+  /** Log how often each message was repeated so far. From now on, write every line instead of counting it. */
   close(): void {
     this.#isClosed = true;
     this.#timer?.cancel();

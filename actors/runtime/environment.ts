@@ -158,8 +158,8 @@ export interface Listener {
    */
   accept(): Promise<Connection>;
   /**
-   * The process reserves file descriptors for files and cluster members. This is how many the reserve is short of.
-   * While this is above 0, the node must close a client's connection before it accepts a new client.
+   * How many file descriptors are missing from the reserve that the process keeps for files and cluster members. While
+   * any are missing, the node must close a client's connection before it accepts a new client.
    */
   readonly missing: number;
   /** Stop accepting connections. */

@@ -24,7 +24,7 @@ export const LIMITS = {
   newClockEntries: 1024,
   /** How many request ids of overwritten writes a key keeps, so that a late retry of such a write is recognised. */
   replacedRequests: 64,
-  /** A coordinator remembers the ids of at least this many forwarded writes, so that it can ignore duplicates. */
+  /** A coordinator remembers at least this many ids of writes that other nodes forwarded, to ignore duplicates. */
   recentRequests: 4096,
   /** Size of one frame on the wire, with its header. The largest object that a node may create must fit in a frame. */
   frameBytes: 16 * MIB,
@@ -47,13 +47,13 @@ export const LIMITS = {
   nameBytes: 256,
   /** Size in UTF-8 of a file path that an operator sends to a node. Linux has the same limit (PATH_MAX). */
   pathBytes: 4 * KIB,
-  /** Members of a ring. A ring must fit in one frame. */
+  /** Members of a ring. The number is limited because an encoded ring must fit in one network frame. */
   members: 1024,
-  /** Partitions of a ring (Q). A ring must fit in one frame. */
+  /** Partitions of a ring (Q). The number is limited because an encoded ring must fit in one network frame. */
   partitions: 65536,
   /** Limit on members × partitions of a ring. Assigning partitions to members takes 100 bytes of memory per pair. */
   claimCells: 4_194_304,
-  /** The most ids of removed members in a ring. The ids are kept for ever, so at the limit no member can be removed. */
+  /** The most ids of removed members in a ring. A ring keeps them for ever; at the limit, no member can be removed. */
   removedMembers: 65_536,
   /** Replicas of a key (N). */
   replicas: 16,
@@ -71,7 +71,7 @@ export const LIMITS = {
   connectionsPerUser: 2048,
   /** Unanswered requests of one connection. At the limit the node stops reading from the connection. */
   requestsPerConnection: 1024,
-  /** Requests that a new connection may have in flight. Each answer raises this by 2, up to `requestsPerConnection`. */
+  /** The initial limit on a connection's unanswered requests. Each answer adds 2, up to `requestsPerConnection`. */
   firstRequests: 32,
   /** Bytes of answers that a client has not read yet. At the limit the node reads no more requests from this client. */
   clientOutputBytes: 4 * MIB,
@@ -142,7 +142,7 @@ export const LIMITS = {
   redialMinMs: 50,
   /** The longest pause before a node tries again to connect to a peer. */
   redialMaxMs: 2_000,
-  /** An idle journal appends an end marker to show that no write was torn. The marker is fsynced after this delay. */
+  /** An idle journal appends a marker to show that its last write is complete. It syncs the marker after this time. */
   endSyncMs: 250,
   /** How often a node pings its peers, and looks for idle connections. */
   pingMs: 2_000,

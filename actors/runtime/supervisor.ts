@@ -26,7 +26,7 @@ export interface SupervisorSpec extends RestartPolicy {
 
 /** A child of a supervisor: an actor or another supervisor. */
 export interface Child {
-  /** The name in logs. */
+  /** The child's name in logs. */
   readonly name: string;
   /** Start the child. Rejects if the start fails. If the child crashes later, it calls `onCrash` once. */
   start(onCrash: (error: unknown) => void): Promise<void>;

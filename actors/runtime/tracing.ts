@@ -53,9 +53,9 @@ export interface Traced {
 
 /** How many spans this node sent to a trace collector, and how many it dropped. */
 export interface TraceExportStatus {
-  /** How many spans the collector accepted. */
+  /** How many spans the trace collector accepted. */
   readonly exported: number;
-  /** How many spans were dropped because the collector was too slow or could not be reached. */
+  /** How many spans were dropped because the trace collector was too slow or could not be reached. */
   readonly dropped: number;
 }
 

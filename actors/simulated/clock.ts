@@ -19,12 +19,12 @@ export class SimulatedClock {
   #since = 0;
   #elapsed = 0;
 
-  /** Create a clock. `events` knows the true time. */
+  /** Create a clock. It gets the simulation's true time from the event queue `events`. */
   constructor(events: Events) {
     this.#events = events;
   }
 
-  /** The speed: 1 is right, and 1.01 is 1 % too fast. */
+  /** The speed of the clock relative to true time: 1 is exact, and 1.01 is 1 % too fast. */
   get rate(): number {
     return this.#rate;
   }

@@ -30,7 +30,8 @@ export function linkFaults(active: readonly Fault[]): LinkFaults {
 
 /**
  * Compute a simulated disk's settings from its active faults, `own`. A `no-space` fault sets the disk's capacity a
- * little above `usedBytes`, but never above the current `capacityBytes`. Otherwise it would grow with the files.
+ * little above `usedBytes`, but never above the current `capacityBytes`. Without this cap, the capacity would grow with
+ * the files.
  */
 export function diskFaults(own: readonly Fault[], usedBytes: number, capacityBytes: number): DiskFaults {
   const healthy = new DiskFaults();

@@ -82,7 +82,7 @@ export class SimulatedDisk {
     this.restore(new Map());
   }
 
-  /** Copy the visible contents of the disk. */
+  /** Copy the contents of the disk as a process would read them, including data that is not synced yet. */
   snapshot(): DiskSnapshot {
     const entries = [...this.#names.entries()];
     return new Map(
@@ -120,7 +120,7 @@ export class SimulatedDisk {
     return used;
   }
 
-  /** A checksum over all visible paths and bytes. */
+  /** A checksum over all paths and file contents, including data that is not synced yet. */
   checksum(): number {
     let crc = 0;
     for (const [path, bytes] of [...this.snapshot()].sort(([a], [b]) => a < b ? -1 : 1)) {

@@ -39,7 +39,7 @@ export interface Scheduled {
   sequence: number;
   /** The process that the event belongs to, if there is one. */
   readonly owner: Process | null;
-  /** The text of the event in the trace. */
+  /** Describes the event in the list of recent events that {@link Events.trace} returns. */
   readonly label: string;
   /** The code to run; null once the event is cancelled. */
   task: (() => void) | null;
@@ -63,7 +63,7 @@ export class Events {
   #sequence = 0;
   #sinceAdvance = 0;
 
-  /** The last events, oldest first. */
+  /** Returns one line of text for each of the most recent events, oldest first. */
   trace(): readonly string[] {
     return this.#trace.slice();
   }

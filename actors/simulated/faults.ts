@@ -165,7 +165,7 @@ export const MEMBERSHIP: ReadonlySet<FaultKind> = new Set(
   FAULT_KINDS.filter((kind) => FAULTS[kind].isMembership),
 );
 
-/** One fault in a timetable. */
+/** One fault that is scheduled for a simulated run. */
 export type Fault = {
   readonly kind: FaultKind;
   /** When the fault begins, in milliseconds after the start of the timetable. */

@@ -34,7 +34,7 @@ export type LogLine = {
 
 /** Options of a {@link Simulation}. */
 export interface SimulationOptions {
-  /** The same seed gives the same history. */
+  /** The seed of all random choices. Runs with the same seed have the same events. */
   readonly seed: number;
   /** Called with each log line. */
   readonly onLog?: (line: LogLine) => void;
@@ -95,7 +95,7 @@ export class Simulation {
     this.network = new SimulatedNetwork(this.#events, this.#root.fork("network"), options.onMessage);
   }
 
-  /** The true time since the simulation began. */
+  /** The simulated milliseconds since the simulation began, without the skew of any machine's clock. */
   now(): number {
     return this.#events.now;
   }

@@ -16,7 +16,7 @@ interface DrawOptions {
   readonly forMs: number;
   /** The kinds of faults to choose from. Default: all except changes of the members. */
   readonly kinds?: readonly FaultKind[];
-  /** Whether to use all of `kinds`, and not a random selection. */
+  /** If true, the timetable uses every kind of fault in `kinds`. Otherwise it uses a random subset. */
   readonly all?: boolean;
 }
 
@@ -54,7 +54,7 @@ function drawFault(
   let victims = [random.integer(nodes)]; // always drawn, so that old seeds keep their timetables
   if (on === "all") victims = [];
   if (on === "some") victims = some(random, [...Array(nodes).keys()], 1, nodes - 1);
-  // Draw the duration on a log scale, so that many faults end before the other nodes detect them.
+  // Draw the duration on a log scale. Many faults are then short, and end before the other nodes detect them.
   const lastsMs = Math.round(shortest * (longest / shortest) ** random.next());
   const rounded = Number(random.between(low, high).toPrecision(4));
   const amount = Math.min(high, Math.max(low, rounded)); // rounding may lead out of the range

@@ -13,7 +13,7 @@ import type { SimulatedRandom } from "./random.ts";
 
 /** The faults of a one-way link between two machines. Each rate is a probability per `write` call. */
 export class LinkFaults {
-  /** The shortest time that data takes. */
+  /** The shortest time that data needs to reach the other machine. */
   delayMinMs = 0.05;
   /** The longest normal delivery time. A latency spike (see `slowRate`) adds to it. */
   delayMaxMs = 0.5;
@@ -46,7 +46,7 @@ export type SeenMessage = {
   /** The receiving machine, or the requested host name if no such machine exists. */
   readonly to: string;
   readonly what: Travelling;
-  /** Do not change these bytes: the receiver reads the same array. */
+  /** The message's data. Do not change it: the receiver reads the same array. */
   readonly bytes: Uint8Array;
   readonly sentMs: number;
   /** When the message arrived; for a lost message, when it would have arrived. Infinity while it is in flight. */

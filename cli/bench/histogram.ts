@@ -1,4 +1,4 @@
-/** Counts latencies from a microsecond to half an hour in bounded memory. The error of each is at most 0.1 percent. */
+/** A histogram of latencies from a microsecond to half an hour, in bounded memory. It is accurate to 0.1 percent. */
 
 import { createHistogram } from "node:perf_hooks";
 

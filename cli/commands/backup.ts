@@ -168,7 +168,7 @@ export function combine(
   }
   const ringChanged = saved.some(({ epochs }) => epochs.some((one) => one !== epoch));
   return {
-    /** Whether the members' backups together contain all earlier writes, as `restore --all` requires. */
+    /** Whether the backups together contain all writes acknowledged before they began, as `restore --all` requires. */
     complete: saved.length === members.length && missing + unsure === 0 && !ringChanged,
     partitions: owners.length,
     missing,

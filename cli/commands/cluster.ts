@@ -10,7 +10,7 @@ const NODE_PORT = 3001;
 /** The first port for Redis clients. Redis itself uses 6379. */
 const REDIS_PORT = 6380;
 const HTTP_PORT = 8080;
-/** The highest value of `--port`. It leaves room for the Redis and HTTP ports, which move with it. */
+/** The highest value of `--port`. It leaves room for the Redis and HTTP ports, which are a fixed offset higher. */
 const HIGHEST_PORT = 60_000;
 /** The system uses the ports from this number on for outgoing connections. */
 const FIRST_OUTGOING_PORT = 32768;
@@ -53,7 +53,7 @@ export const cluster = command({
       return startNumbered(index, ports, directory, colours, print, [...others, ...level]);
     });
     const bringUp = async () => {
-      // Go on without a node that ends during its start. For example, it may have been removed from the cluster.
+      // If a node exits while it starts, continue without it. It may have been removed from the cluster, for example.
       await Promise.all(
         nodes.map((node) => node.ready().catch((error) => node.isRunning && Promise.reject(error))),
       );

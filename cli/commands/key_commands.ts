@@ -105,7 +105,7 @@ export const get = command({
       if (!flags.raw) answer(context, shownFound(found));
       return found.values;
     });
-    // A raw value follows the trace, because it may not end with a line break.
+    // Print a raw value after the request's trace. The value may lack a final line break, so nothing may follow it.
     if (flags.raw && values.length === 1) context.terminal.outBytes(values[0]!);
     else if (flags.raw && values.length > 1) {
       const advice = "read them without --raw, then put one value with the context";

@@ -46,7 +46,8 @@ export const server = command({
     const others = otherAuthorities(terminal.variables());
     if (others !== null && hasSecret) say(others);
     const founds = config.seeds.length === 0 && await isNew(config, context);
-    // An unfinished start may have created the data directory. Then no later start prints the warning, so print it now.
+    // Warn about a newly founded cluster even if this start does not finish. Once the data directory exists, no later
+    // start prints that warning.
     const warnIfFounded = async () => {
       if (founds && !await isNew(config, context)) say(FOUNDS);
     };

@@ -117,7 +117,7 @@ export const explain = command({
   async run(flags, context) {
     const request = { key: new TextEncoder().encode(flags.key), timeoutMs: flags.timeout };
     await using client = await connectTo(flags, context);
-    // The node waits for the replicas until their timeout. Wait a little longer for its answer.
+    // The node waits up to `--timeout` for the replicas. So wait a little longer than that for the node's answer.
     const explanation = await client.admin("explain", request, { timeoutMs: flags.timeout + 1000 });
     show(flags, context, explanation, (explanation, paint) => showExplanation(flags.key, explanation, paint));
   },

@@ -30,7 +30,7 @@ import { remaining } from "../wire/control_codec.ts";
 import type { Frame } from "../wire/frame.ts";
 import { DONE, FAILED, GOT } from "../wire/messages/key_messages.ts";
 
-/** The answers to reads and writes. Each one raises the limit of requests under way on its connection (`Window`). */
+/** The message numbers of answers to reads and writes. Each such answer lets its connection carry more requests. */
 const COUNTED: ReadonlySet<number> = new Set([GOT.number, DONE.number, FAILED.number]);
 
 /**
@@ -244,8 +244,8 @@ export class Calls {
     this.#hedges.observe(now - pending.sentAt);
     link.onServed();
     for (const { link, afterMs } of pending.refusals) link.onFault(now, afterMs);
-    // Record a fault for each node that also received this call but has not answered yet. Skip nodes that already count
-    // as unresponsive, because the client avoids them anyway.
+    // Another node has answered first, so count a fault against each node that has not answered this call yet. Skip
+    // nodes that already count as unresponsive, because the client avoids them anyway.
     for (const slow of pending.awaited) if (this.fitnessOf(slow) < FITNESS.silent) slow.onFault(now, 0);
     this.#finish(pending, outcome);
   }

@@ -5,7 +5,7 @@ import type { ClientErrorCode, ClientFailure } from "./errors.ts";
 import { PROTOCOL_VERSION } from "../../actors/runtime/protocol_version.ts";
 import { Window } from "../wire/window.ts";
 
-/** The decision functions that the client uses by default. */
+/** The client's default rules for timeouts, retries and flow control. */
 export const CLIENT_CORE = {
   isOverdue,
   isDefinite,
@@ -16,7 +16,7 @@ export const CLIENT_CORE = {
 };
 
 /**
- * The decision functions of a client.
+ * A client's rules for timeouts, retries and flow control.
  *
  * @internal
  */

@@ -1,4 +1,4 @@
-/** Sends the client's requests and decodes the answers. `get` and `put` use callbacks, which are fast. */
+/** Sends the client's requests and decodes the answers. For speed, `get` and `put` use callbacks, not promises. */
 
 import type {
   Failure,

@@ -16,7 +16,7 @@ export type ClientErrorCode =
   /** The client was closed. */
   | "closed";
 
-/** The failure of a call as a plain object, which is returned instead of thrown. */
+/** The failure of a call as a plain object, for functions that return a failure instead of throwing it. */
 export type ClientFailure = Omit<Failure, "code"> & { readonly code: ClientErrorCode };
 
 export type Outcome<T> = T | ClientFailure;

@@ -12,7 +12,7 @@
 
 /** A read that takes less time than this never counts as slow. */
 const LEAST_MS = 15;
-/** The budget for hedged reads: `PERCENT` percent of all calls on average, and at most `BURST` in a burst. */
+/** At most `PERCENT` percent of all calls are also sent to a second node, and at most `BURST` calls in a burst. */
 const PERCENT = 5;
 const BURST = 10;
 /** Each slow call raises the estimated 99th percentile of the latency by about this fraction. */

@@ -14,10 +14,13 @@ const GIVE_UP_MS = 3_000;
 
 /** After this many slow or failed calls in a row, the client avoids a node for a while. */
 const MOST_FAULTS = 3;
-/** How long a node with too many faults is avoided. Each further fault doubles the time, up to `REST_MAX_MS`. */
+/** How long the client avoids a node after `MOST_FAULTS` faults. Each further fault doubles the time. */
 const REST_MIN_MS = 1_000;
 const REST_MAX_MS = 30_000;
-/** If a node takes this long or longer to refuse a call, the client avoids the node for ten times the time it took. */
+/**
+ * If a node needs at least this long to refuse a call, the client avoids the node for ten times that delay, but at most
+ * for `REST_MAX_MS`.
+ */
 const LATE_MS = 500;
 
 /** How usable a node is, as a number. The client prefers nodes with a lower number. */

@@ -41,14 +41,14 @@ export class Links {
   readonly #trying = new Map<string, Channel | null>();
   /** Other addresses of nodes to which the client is already connected. The client does not try these addresses. */
   readonly #aliases = new Set<string>();
-  /** The owners of the last key whose call went to another node. The next search tries to connect to one of them. */
+  /** The owners of the last key that was sent to a non-owner. The client next tries to connect to one of them. */
   missedOwners: readonly string[] = [];
   /** The client uses only nodes of this cluster. Null until a connected node can serve requests. */
   #clusterId: string | null = null;
   /** Whether the client is looking for more nodes. */
   isSearching = false;
   #searchedAt = -Infinity;
-  /** How many searches in a row have found no new node. */
+  /** How many times in a row the client has looked for more nodes, and connected to none. */
   #fruitless = 0;
   /** A random factor for the pause between searches, so that not all clients search at the same moment. */
   #haste = 1;
@@ -145,7 +145,7 @@ export class Links {
   #isWantedOwner(address: string): boolean {
     const owners = this.missedOwners;
     if (!owners.includes(address) || this.isFar(address)) return false;
-    // In a small cluster, any `MOST_LINKS` members include an owner of every key.
+    // A small cluster needs no additional connection, because any `MOST_LINKS` members include an owner of the key.
     if (this.#members.length - owners.length < MOST_LINKS || this.#isShort("all")) return false;
     return this.open.length + this.#trying.size < MOST_LINKS_WITH_OWNERS &&
       !this.open.some((link) =>
@@ -211,7 +211,7 @@ export class Links {
     }
   }
 
-  /** Start to use a new connection. Unless it `isAdditional`, it replaces the worst one if there are too many. */
+  /** Start to use a new connection. Beyond `MOST_LINKS` connections, retire the worst one, unless `isAdditional`. */
   #adopt(link: Link, isAdditional: boolean): void {
     const { address, node, channel } = link;
     const { random } = this.settings.environment;

@@ -46,7 +46,7 @@ export class Pending {
   inDoubt = false;
   /** Whether a connection broke before its node answered this call. */
   isLoose = false;
-  /** The failure of a `set` call. It is held back until the deadline, because a node may still execute the write. */
+  /** The failure of a `set` call. The caller gets it only at the deadline, as a node may still execute the write. */
   failure: ClientFailure | null = null;
 
   constructor(

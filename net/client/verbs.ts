@@ -120,7 +120,7 @@ export class Verbs {
     return await this.#persist<T>(options, deadline, PASSING_FOR_LIST, async () => {
       const outcome = await this.requests.list<T>(kind, page, key, this.#until(deadline, options));
       if (outcome.ok) return outcome;
-      // After a timeout, report the failure of an earlier attempt if there is one, because it says more.
+      // After a timeout, report an earlier attempt's failure if there is one: it is more specific than `timeout`.
       return reason = outcome.code === "timeout" ? reason ?? outcome : outcome;
     });
   }

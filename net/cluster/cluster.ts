@@ -335,7 +335,7 @@ export class Cluster implements AsyncDisposable {
       async (index) => mustStart(await this.#nemesis?.restart(index, HEAL_LIMIT_MS)),
     );
     mustStart(await this.#nemesis?.heal(HEAL_LIMIT_MS, async () => void await recovery.restartPoisoned()));
-    // Wait until the nodes notice the connections that faults have broken. They notice only after this much silence.
+    // Wait until the nodes notice which connections the faults have broken. That takes `peerMuteMs` of silence.
     if (this.simulation !== null) await this.sleep(LIMITS.peerMuteMs);
     await recovery.untilServing(HEAL_LIMIT_MS);
   }

@@ -21,7 +21,7 @@ export class Machine {
   node: Node | null = null;
   /** The id of the node; null before its first start. */
   id: string | null = null;
-  /** The port of the node; 0 before the first start on the real clock. */
+  /** The port of the node. Outside a simulation it is 0 until the first start, which takes a free port. */
   port: number;
   moves = 0;
   /** Whether the node ended because it is no longer a member. */
@@ -81,7 +81,7 @@ export class Machine {
     }
   }
 
-  /** Kill the node's process, unless it was restarted meanwhile. `starts` is the start count that the caller saw. */
+  /** Kill the node's process, unless the node was started again after its start with the number `starts`. */
   #endProcess(starts: number): void {
     if (this.#starts === starts) this.cluster.simulation!.killNode(this.name);
   }

@@ -50,7 +50,7 @@ const CHANGE_TIMEOUT_MS = 20_000;
 
 /** An entry in the log of the faults. */
 export type Trouble = {
-  /** In simulated milliseconds. */
+  /** The time of the log entry, in simulated milliseconds. */
   readonly atMs: number;
   /** The indexes of the affected nodes. */
   readonly nodes: readonly number[];
@@ -198,7 +198,7 @@ export class Nemesis {
     void node.stop().then((hasStopped) => hasStopped && !this.isOver && this.#start(node));
   }
 
-  /** Start a node if it should run and is down, and try again until it runs. */
+  /** Start a node that is down but should run. Retry until it runs. */
   #start(node: Machine): void {
     if (!node.shouldRun || node.isUp || this.#isHeld(node) || node.starting !== null) return;
     const again = (error: unknown) => {
@@ -278,7 +278,7 @@ export class Nemesis {
 
   /** Ask the cluster to remove a dead member. If another membership change blocks this, cancel that change. */
   async #remove(node: Machine): Promise<boolean> {
-    // With `alive`, the member is removed even if the other members still believe that it is alive.
+    // The option `alive` forces the removal even if the other members still believe that the member is alive.
     const remove = async () =>
       await this.#ask(this.#memberBut(node), "forceRemove", { id: node.id ?? "", alive: true });
     const error = await remove().then(() => null, (error: Error) => error);

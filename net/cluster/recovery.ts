@@ -4,7 +4,7 @@ import type { Machine } from "./machine.ts";
 /** Nodes in these states serve requests. In a cluster with fewer than N members, each node is `under-replicated`. */
 const SERVES: ReadonlySet<string> = new Set(["serving", "under-replicated"]);
 const POLL_MS = 250;
-/** How long nodes may search for a member that has changed its address. After that they are restarted. */
+/** How long to let nodes find a member whose address has changed. Then nodes that still do not serve are restarted. */
 const SEARCH_MS = 15_000;
 
 /** After faults, waits until all members serve again, and restarts those that cannot recover by themselves. */

@@ -52,7 +52,7 @@ export class Watcher {
     for (const send of this.#dashboards) send(this.#last);
   }
 
-  /** Add a dashboard, and send it the remembered overviews. Returns the function that removes the dashboard. */
+  /** Add a dashboard, and send it the cluster's recent history. Returns the function that removes the dashboard. */
   add(send: SendText): () => void {
     const { samples, news } = this.#history;
     send(event("past", { samples, news }) + this.#last);
@@ -61,7 +61,7 @@ export class Watcher {
   }
 }
 
-/** The route for dashboards. It calls `look` when a dashboard opens, so that a new overview is collected at once. */
+/** The event stream for dashboards. When a dashboard opens, it calls `look` to collect the cluster's status at once. */
 export function overviewRoute(watcher: Watcher, look: () => void): Route {
   return route("GET /v1/overview", {
     summary: "Follow the whole cluster",

@@ -117,7 +117,9 @@ export class HttpPort {
     return waiting;
   }
 
-  /** The actor `http` has stopped: refuse requests, and end all streams. Browsers then connect again. */
+  /**
+   * Called when the actor `http` has stopped. Refuses requests, and ends all event streams; browsers then reconnect.
+   */
   detach(): void {
     this.answer = answerWithoutActor;
     for (const response of this.#streams) response.end();

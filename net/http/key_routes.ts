@@ -90,7 +90,7 @@ export function termsOf({ timeout, strict, ...more }: ValuesOf<typeof READ_TERMS
   };
 }
 
-/** The caller's trace context. A header that is invalid or not sampled (the last bit) is ignored. */
+/** The trace context from the `traceparent` header. Undefined if the header is invalid or lacks the "sampled" flag. */
 function traceOf({ traceparent }: HttpRequest["headers"]): Pick<PutTerms, "trace"> | undefined {
   const trace = traceparent && parseTraceparent(traceparent);
   return trace && trace.at(-1)! & 1 ? { trace } : undefined;
@@ -138,7 +138,7 @@ export function keyRoutes(
         },
       },
       async answer({ request, user, item, query }) {
-        // Pass no `terms` if the query is empty. Simultaneous reads of the key then share one result, to save memory.
+        // Pass no options if the query is empty. Concurrent reads of the key can then share one result, to save memory.
         const trace = traceOf(request.headers);
         const terms = Object.keys(query).length === 0 ? trace : { ...termsOf(query), ...trace };
         const found = await requests.get(user, storedKeyOf(keyOf(item)), terms);

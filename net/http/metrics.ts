@@ -7,7 +7,7 @@ import { Histogram, type RequestFigures } from "../request_figures.ts";
 /** A number with its labels, which are written as `name="value"`. */
 type Labelled = readonly [labels: string, value: number];
 
-/** One number, or one for each set of labels. Null if the node does not have the metric. */
+/** The value of a metric: a number, a histogram, or a number per set of labels. Null if the node lacks the metric. */
 type Value = number | null | Histogram | readonly Labelled[];
 
 /** Metrics by name. A name that ends with `_total` belongs to a counter, which only grows. */
@@ -147,7 +147,7 @@ export function metricsText(metrics: Metrics): string {
   return text;
 }
 
-/** Write a histogram. In this format, the count of a bucket includes the counts of all buckets before it. */
+/** Format a histogram for Prometheus, where the count of a bucket includes the counts of all buckets before it. */
 function shownHistogram(name: string, { counts, sumS }: Histogram): string {
   let text = "";
   let sum = 0;

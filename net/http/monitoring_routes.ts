@@ -7,7 +7,7 @@ import { type Content, type Route, route } from "./route.ts";
 
 const TEXT = { "text/plain": { type: "string" } };
 
-/** The liveness probe is answered even while the node is starting. */
+/** The path of the liveness probe. The node answers this probe even while it is starting. */
 export const ALIVE_PATH = "/healthz";
 
 export const ALIVE = plain("the process runs\n");

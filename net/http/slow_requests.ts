@@ -16,7 +16,7 @@ const MOST = 10, MEMORY_MS = 600_000;
 const WANTED_MS = 30_000;
 /** How many requests to trace per second. With more, nodes would discard old spans before this node fetches them. */
 const PER_SECOND = 10;
-/** A request's spans are fetched at least this long after it has ended, so that they include the slow replicas. */
+/** How long to wait after a request has ended before fetching its spans, so that slow replicas have recorded theirs. */
 const LATE_MS = 200;
 const ASK = { timeoutMs: 2_000 };
 

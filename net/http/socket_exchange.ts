@@ -57,8 +57,8 @@ export function requestOf(
         throw refusal("too-large", `the ${name} has ${expectedBytes} bytes, the limit is ${mostBytes}`);
       }
       onRead();
-      // Copy all chunks of the body into one buffer, because a list of millions of tiny chunks would waste memory. A
-      // false `content-length` costs nothing, because the buffer takes physical memory only when it is written.
+      // Copy all chunks of the body into one buffer, because a list of millions of tiny chunks would waste memory. An
+      // exaggerated `content-length` wastes no memory: only the written part of the buffer takes physical memory.
       let body = new ByteWriter(expectedBytes);
       let sizeBytes = 0;
       return await new Promise((resolve, reject) => {

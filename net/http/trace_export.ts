@@ -24,7 +24,7 @@ export interface TraceExportOptions {
   /** The collector's address: `http://HOST[:PORT]/PATH`. */
   readonly endpoint: string;
   readonly tracer: Tracer;
-  /** The network without encryption, because the collector does not know the cluster's secret. */
+  /** An unencrypted network. The trace collector lacks the cluster's secret, which encrypted connections need. */
   readonly network: Network;
   readonly clock: Clock;
   readonly log: Log;
@@ -128,7 +128,7 @@ async function readLine(connection: Connection): Promise<string> {
 
 /** Kinds of spans in OTLP: a step within a process, and the handling of a request from outside. */
 const INTERNAL = 1, SERVER = 2;
-/** The spans that handle a request from another node. A span that handles a client's request has an `origin`. */
+/** The names of spans that handle another node's request. Spans for client requests have the attribute `origin`. */
 const REQUESTS: ReadonlySet<string> = new Set(["read the replica", "write the replica"]);
 /** The OTLP status code of a span whose step failed. */
 const ERROR = 2;

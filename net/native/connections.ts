@@ -51,7 +51,7 @@ const JOINING_MS = 5_000;
 
 /** All connections that were accepted on one listening socket. */
 export class Connections {
-  /** The address to which the coordinator sends its answers. */
+  /** The actor address at which the coordinator's answers to the requests of these connections arrive. */
   readonly address: Address;
   /** The requests that are not answered yet. */
   readonly tickets: Tickets;
@@ -170,7 +170,7 @@ export class Connections {
       const { channel, facts, isParting } = peer;
       if (now - channel.lastReadAt > LIMITS.peerSilentMs) channel.close("silent");
       const refused = validatePeer(facts, this.options.facts);
-      // If the peer was removed from the cluster, keep it connected until the next tick, so that its requests can end.
+      // If the peer was removed from the cluster, keep it connected until the next check, so that its requests can end.
       peer.isParting = refused?.code === "removed";
       if (refused && (isParting || !peer.isParting)) channel.close(refused.message);
     }

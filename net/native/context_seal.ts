@@ -23,13 +23,13 @@ export class ContextSeal {
     return key === undefined || context.length === 0 ? context : concatBytes(context, sealOf(context, key));
   }
 
-  /** Seal the context of an answer. Returns the same object if the context needs no seal. */
+  /** Add a keyed hash (the seal) to an answer's causal context. Returns `answer` itself if no seal is needed. */
   sealed<T extends { readonly context: Uint8Array }>(answer: T): T {
     const context = this.close(answer.context);
     return context === answer.context ? answer : { ...answer, context };
   }
 
-  /** Check and remove the seal of a context. Returns null if the seal is not valid. */
+  /** Check and remove the keyed hash (the seal) at the end of a causal context. Returns null if the hash is wrong. */
   open(sealed: Uint8Array): Uint8Array | null {
     const keys = this.keys();
     if (keys.length === 0 || sealed.length === 0) return sealed;

@@ -63,7 +63,7 @@ export interface ListenerOptions {
   readonly onAbandoned?: () => void;
   /** Returns this node's state and the list of members, for clients. */
   readonly about: () => About;
-  /** Called whenever the listener starts. Its argument is a function that returns how long a node has been silent. */
+  /** At each start, the listener passes this callback a function that tells how long ago a peer last sent anything. */
   readonly setHearing?: (silentMs: (node: NodeId) => number) => void;
   /** Functions of the listener that tests can replace with faulty versions. Default: {@link LISTENER_CORE}. */
   readonly core?: typeof LISTENER_CORE;

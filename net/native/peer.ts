@@ -15,14 +15,14 @@ import { readMessage } from "../wire/messages/message.ts";
 
 export interface PeerStatus {
   readonly node: NodeId;
-  /** Whether a connection is open, and the member was alive a short time ago. */
+  /** Whether a connection is open, and the member has been silent for at most `LIMITS.peerMuteMs`. */
   readonly connected: boolean;
 }
 
 /** What happened to the connection to a member. `refused`: one side has refused the handshake. */
 export type PeerEvent = "connected" | "lost" | "refused";
 
-/** The facts that this node sends in handshakes, and callbacks for news about other members. */
+/** This node's identity and settings for handshakes, and callbacks for handshakes and connection events. */
 export interface PeerOptions {
   readonly facts: NodeFacts;
   /** Called with the facts that a peer sends in its handshake, even if this node expected a different member. */
@@ -157,7 +157,7 @@ export class Peer {
       if (channel.closed !== null) throw new NetworkError("closed", channel.closed);
       this.#onConnected(channel);
       log.info("connected to peer", { peer: node, address });
-      // The member sends only pongs on a connection that this node has opened.
+      // This node opened the connection, so the member sends nothing on it but answers to pings.
       const reason = await channel.run((frame) => readMessage(PONG, frame));
       this.#channel = null;
       if (!this.#closed) log.info("connection to peer lost", { peer: node, address, reason });

@@ -1,6 +1,6 @@
 /**
- * Checks the rules for a peer's messages that concern several fields together. A healthy peer never breaks them. A
- * faulty one could otherwise crash an actor, or make it store a record that nobody can read or deliver.
+ * Checks that the fields of a peer's message are consistent with each other. A healthy peer always passes these checks.
+ * A faulty peer could otherwise crash an actor, or make it store a record that nobody can read or deliver.
  */
 
 import type { PutRequest } from "../../actors/coordinator/coordinator_protocol.ts";

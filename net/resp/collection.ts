@@ -37,7 +37,7 @@ export const TYPE_NAMES = Object.keys(COLLECTION_TYPES) as CollectionType[];
 /** An item of a collection, with its value. If concurrent writes left several values, this is the latest one. */
 export interface Item extends SiblingValue {
   readonly name: Uint8Array;
-  /** The context of the read that returned this item. {@link Collection.remove} needs it. */
+  /** The causal context of the read that returned this item. {@link Collection.remove} needs it. */
   readonly context: Uint8Array;
 }
 
@@ -63,7 +63,7 @@ export class Collection {
     return youngest(await this.#read(name));
   }
 
-  /** Write an item of the collection if `when` holds. Returns the old value. Throws if the key has another type. */
+  /** Write an item if the condition `when` holds. Returns the old value. Throws if the key has another Redis type. */
   async set(
     name: Uint8Array,
     value: Uint8Array,

@@ -26,7 +26,7 @@ export interface CollectionCommand extends Pick<Command, "arity" | "isWrite" | "
   run(collection: Collection, parameters: Arguments, client: Session): Reply | Promise<Reply>;
 }
 
-/** A command that reads a whole collection counts as this many keys towards a connection's limit, {@link MOST_KEYS}. */
+/** A connection uses at most {@link MOST_KEYS} keys at once. Reading a whole collection counts as this many keys. */
 const ALL_ITEMS = MOST_KEYS / 4;
 /** The maximum number of results of a command such as SRANDMEMBER with a negative count, which allows duplicates. */
 const MOST_RANDOM = 1_000_000;

@@ -163,7 +163,7 @@ function subscription(kind: Kind, verb: string, isWanted: boolean): Command {
   };
 }
 
-/** Make a command that changes the user or the protocol. It also runs before a login, and between MULTI and EXEC. */
+/** Make a command, such as AUTH, that runs as soon as it arrives: even before a login, or between MULTI and EXEC. */
 function immediate(arity: number, summary: string, run: Command["run"]): Command {
   return { arity, isOpen: true, isImmediate: true, runsAlone: true, summary, run };
 }

@@ -41,7 +41,7 @@ export type RedisPortProtocol = PortProtocol & ProtocolOf<typeof REDIS_PORT_MESS
 
 export interface RedisPortOptions {
   readonly endpoint: Endpoint;
-  /** The network without encryption, because Redis clients do not know the cluster's secret. */
+  /** The network to listen on. It is not encrypted, because Redis clients do not know the cluster's secret. */
   readonly network: Pick<Network, "listen">;
   readonly node: NodeId;
   readonly version: string;

@@ -23,7 +23,7 @@ export interface Command {
   readonly arity: number;
   /** Absent if the command has no keys. */
   readonly keys?: Keys;
-  /** A connection may use only `MOST_KEYS` keys at once. The command counts as this many; default: its actual keys. */
+  /** How many keys the command counts as, towards a connection's limit `MOST_KEYS`. Default: its number of keys. */
   keyCount?(parameters: Arguments): number;
   /** Whether the command changes keys. */
   readonly isWrite?: boolean;
@@ -33,7 +33,7 @@ export interface Command {
   readonly isImmediate?: boolean;
   /**
    * Whether the command runs after all earlier commands of its connection have ended, and before all later ones begin.
-   * Commands need this if they use all keys, or change the connection, such as its user.
+   * A command must run alone if it uses all keys, or changes the connection's state, for example the logged-in user.
    */
   readonly runsAlone?: boolean;
   readonly summary: string;
@@ -83,7 +83,7 @@ export function word(argument: Uint8Array | undefined): string {
   return argument === undefined || argument.length > 32 ? "" : latin1(argument).toLowerCase();
 }
 
-/** Returns a pattern for keys. Throws if it is too long, because comparing keys with it could take minutes. */
+/** Returns a glob pattern for keys. Throws if the pattern is too long, because matching could then take minutes. */
 export function patternIn(argument: Uint8Array): Uint8Array {
   if (argument.length <= LIMITS.keyBytes) return argument;
   throw new ReplyError(`ERR the pattern has ${argument.length} bytes, the limit is ${LIMITS.keyBytes}`);

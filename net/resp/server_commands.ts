@@ -52,7 +52,7 @@ function info(client: Session, wanted: Arguments): Reply {
   return bulk(texts.join("\r\n"));
 }
 
-/** The settings of Redis that clients read. */
+/** The Redis settings that CONFIG GET reports, because client libraries ask for them. */
 const CONFIG = {
   save: "",
   appendonly: "yes",

@@ -214,7 +214,10 @@ export class Session {
 
   // --- replies ----------------------------------------------------------------------------------------------
 
-  /** Send a reply in command order. Until then, the command counts as `sizeBytes` and `keyCount` towards the limits. */
+  /**
+   * Send a reply after the replies to all earlier commands. Until then, the command uses `sizeBytes` and `keyCount` of
+   * the connection's limits on bytes and keys.
+   */
   answer(reply: Reply | Promise<Reply>, sizeBytes = 0, keyCount = 1): void {
     if (!(reply instanceof Promise) && this.#replies.length === 0) return void this.#send(reply);
     const place: Place = { reply: undefined, sizeBytes, keyCount };

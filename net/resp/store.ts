@@ -28,7 +28,7 @@ export class RequestFailed extends ReplyError {
   }
 }
 
-/** Returns the answer to a request. @throws {RequestFailed} */
+/** Returns the outcome of a request if the request succeeded. @throws {RequestFailed} if it failed */
 export function resultOf<T extends { readonly ok: true }>(outcome: T | Failure): T {
   if (outcome.ok) return outcome;
   throw new RequestFailed(outcome);

@@ -1,4 +1,4 @@
-/** Commands for strings, some of which contain a number. */
+/** The Redis commands for string values, including those that treat the string as a number, such as INCR. */
 
 import type { Expiry } from "../../actors/lead/change.ts";
 import { int64In, unitsIn } from "../../actors/objects/decimal.ts";
@@ -99,7 +99,7 @@ async function getEx(client: Session, [key, ...options]: Arguments): Promise<Rep
 
 const SMALLEST = -(2n ** 63n);
 
-/** Make a command that adds an integer. `amountIn` reads it from the argument after the key. */
+/** Make a command like INCRBY. `amountIn` returns the integer to add, given the argument after the key. */
 function adding(arity: number, summary: string, amountIn: (given?: Uint8Array) => bigint): Command {
   return writes(arity, summary, async (client, [key, given]) => {
     const amount = String(amountIn(given));

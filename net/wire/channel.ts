@@ -50,7 +50,7 @@ export class Channel {
     return this.#connection.user;
   }
 
-  /** Mark this as a client's connection. Under heavy load, marked connections are read in turn, for fairness. */
+  /** Mark the channel as a client's. Under heavy load, clients' connections are read in turn, for fairness. */
   takeTurns(): void {
     this.#connection.takeTurns?.();
   }

@@ -31,7 +31,7 @@ export type WireErrorCode =
   | "unexpected-message"
   /** The body does not have the layout of its message. */
   | "bad-body"
-  /** The other side refused the handshake, or is another node than expected. */
+  /** The other side refused the handshake, or is not the node that this side meant to reach. */
   | "refused";
 
 /** The bytes on a connection are not valid, so the connection is closed. */

@@ -27,7 +27,7 @@ export class FrameWriter extends ByteWriter {
   /** The largest message that may be written, in bytes. It may take several frames. */
   messageBytes: number;
   readonly #limitBytes: number;
-  /** The start of the current chunk in the buffer. */
+  /** The offset in the buffer of the first byte that is not yet part of a finished chunk of output. */
   #chunkAt = 0;
   #chunks: Uint8Array[] = [];
 

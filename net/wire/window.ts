@@ -24,7 +24,7 @@ export class Window {
 /** Each answer multiplies the tracked maximum answer size by this factor, so that an old peak is soon forgotten. */
 const ANSWER_DECAY = 0.9;
 
-/** Counts the requests of one connection, and decides when the node must not read more of them. */
+/** Counts the in-flight requests of one connection, and decides when the node must pause reading new requests. */
 export class InFlight {
   /** How many requests have no answer yet. */
   count = 0;

@@ -16,7 +16,7 @@ interface Group {
   readonly records: (Uint8Array | null)[];
 }
 
-/** Maps the sequence number of a change to its record. */
+/** Holds the records of changes that are not durable yet, by the sequence number of the change. */
 export class InFlight {
   readonly #groups: Group[] = [];
   /** All changes up to this sequence number are durable. */

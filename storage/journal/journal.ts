@@ -97,7 +97,7 @@ export class Journal extends Writer {
     return [...this.#complete.values(), this.written];
   }
 
-  /** Whether a segment is complete and has not been removed. */
+  /** Whether a segment is no longer being written, and has not been removed. */
   isComplete(segment: number): boolean {
     return this.#complete.has(segment);
   }

@@ -155,7 +155,7 @@ async function inspect(
     undecodable.push({ kind: "corrupt", path, offset, detail: "the record cannot be decoded" });
   };
   const { damage: found, endedAt, digest } = await scanSegment(file, seed, sizeBytes, onRecord);
-  // Report a damaged header copy now, although no data is lost. A rewrite during recovery would hide the damage.
+  // No data is lost, but report the damaged header copy now: recovery may rewrite the file and so hide the damage.
   if (isNewest && !header.isIntact) report("rebuilt", 0, "one of two copies of the header is damaged");
   for (const { offset, detail, isTorn } of found) {
     report(isNewest && isTorn ? "torn-tail" : "corrupt", offset, detail);

@@ -21,9 +21,9 @@ export interface JournalOptions extends Pick<Environment, "disk" | "clock" | "ra
    */
   readonly companion?: string;
   /**
-   * Lets the journal skip segments whose records the owner already knows, for example from a hint file. Called for each
-   * segment. Returns the offset at which the known records end, or null if the segment must be read. The segment is
-   * also read if anything but end records follows at this offset.
+   * Lets the journal skip segments whose records the caller already knows, for example from bitcask's hint files.
+   * Called for each segment. Returns the offset at which the known records end, or null if the segment must be read.
+   * The segment is also read if anything but `END_RECORD` markers follows at this offset.
    */
   readonly knownEnd?: (segment: SegmentIdentity) => number | null;
   /**

@@ -38,8 +38,9 @@ export function segmentPath(directory: string, number: number, suffix = SUFFIX):
 
 /**
  * List a journal's directory. `numbers` are the segment numbers, in ascending order. `rubbish` lists files to delete:
- * temporary files, and companion files (such as hint files) of removed segments. `taken` lists segments that were
- * deleted from outside: their companion file exists, and their number is higher than that of every existing segment.
+ * temporary files, and companion files (such as bitcask's hint files) of removed segments. `taken` lists segments that
+ * someone other than the journal has deleted: their companion file exists, and their number is higher than that of
+ * every existing segment.
  */
 export function listSegments(
   disk: Disk,

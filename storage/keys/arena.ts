@@ -16,7 +16,7 @@
 const SLAB_BYTES = 256 * 1024;
 /** Size of the first slab (a buffer for keys and records). Each later one is 4 times larger, up to `SLAB_BYTES`. */
 const FIRST_SLAB_BYTES = 4 * 1024;
-/** A full array is replaced by one that is this many times as large. Doubling the size would waste more memory. */
+/** The factor by which a full array grows. A factor of 2 would waste more memory. */
 export const GROWTH = 1.5;
 /** A record of at least this size is not copied to a slab: the arena keeps the caller's array instead. */
 export const LARGE_BYTES = 32 * 1024;
@@ -34,7 +34,7 @@ export function grown<T extends Int32Array | Uint32Array | Float64Array>(larger:
   return larger;
 }
 
-// The fields of an entry. They are side by side, so that a look-up reads a single cache line.
+// The positions of an entry's fields in `#fields`. The fields are adjacent, so that a look-up reads one cache line.
 /** The index of the slab in `#slabs`, or -1 if the entry number is not in use. */
 const SLAB = 0;
 const OFFSET = 1;

@@ -199,7 +199,7 @@ export class Background {
     });
   }
 
-  /** Let other work run. @throws {EngineError} rejects when background work must stop */
+  /** Yield to the event loop for `ms`. @throws {EngineError} rejects when flushes and compactions must stop */
   async #pause(ms = 0): Promise<void> {
     await sleep(this.#tree.options.clock, ms);
     this.#refuse();

@@ -56,7 +56,7 @@ export async function compact(tree: Tree, job: Job, turn: Turn): Promise<Changes
 export async function flush(tree: Tree, turn: Turn): Promise<void> {
   const [active, ...waiting] = tree.view.memtables;
   if (waiting.length === 0) return;
-  /** Maps each dropped partition to an `age`. The partition's entries in memtables up to that age are discarded. */
+  /** Maps each dropped partition to the sequence number (`age`) of the last memtable whose entries the drop hides. */
   const drops = new Map<number, number>();
   for (const memtable of waiting) {
     for (const partition of memtable.drops) {

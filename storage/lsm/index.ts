@@ -55,7 +55,10 @@ export function boundBetween(
 export class BlockIndex {
   readonly count: number;
   readonly #bytes: Uint8Array;
-  /** For each block, the offset in `#bytes` of its lower bound (separator key). Its other fields precede that key. */
+  /**
+   * For each block, the offset in `#bytes` of its lower bound (separator key). The block's offset and size, and the
+   * length of the bound, precede the bound.
+   */
   readonly #boundAt: Uint32Array;
   /** For each block, the first six bytes of its lower bound (separator key) as a number, for fast comparisons. */
   readonly #heads: Float64Array;

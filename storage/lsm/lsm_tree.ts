@@ -1,5 +1,5 @@
 /**
- * The current state of a store: the log, the memtables, the current version, and the open tables.
+ * The current state of a store: the log, the memtables, the current version (set of SSTables), and the open SSTables.
  *
  * When a memtable is full, it is frozen, and a new memtable takes all later writes. The log begins a new segment at the
  * same time. So the earlier segments can be removed when the frozen memtable has been flushed.
@@ -28,9 +28,9 @@ export class Tree {
   /** How close the backlog of flushes and compactions is to its limit: see `pressureOf`. */
   pressure = 0;
   #refusal: EngineError | null = null;
-  /** Versions that are still being read, for example to copy the store. Their tables must not be removed. */
+  /** Versions (sets of SSTables) that are being read, for example for a backup. Their SSTables must not be removed. */
   readonly #held = new Set<{ readonly version: Version }>();
-  /** Numbers of tables that are still on disk, but are not in the current version. */
+  /** The numbers of the SSTables that are still on disk, but no longer belong to the store. */
   readonly #obsolete = new Set<number>();
 
   /** @param memtable the initial memtable, which contains the changes that were replayed from the log */
@@ -91,7 +91,7 @@ export class Tree {
     this.discard((changes.removed ?? []).filter((number) => !added.has(number)));
   }
 
-  /** Call `task` with the current version. No table of this version is removed before the task has ended. */
+  /** Call `task` with the current version (set of SSTables). None of these SSTables is removed until the task ends. */
   async hold<T>(task: (version: Version) => Promise<T>): Promise<T> {
     const held = { version: this.version };
     this.#held.add(held);
@@ -102,7 +102,7 @@ export class Tree {
     }
   }
 
-  /** Remove tables that are not in the current version, as soon as nobody reads them. */
+  /** Remove SSTables that no longer belong to the store, as soon as nobody reads them. */
   discard(numbers: readonly number[]): void {
     for (const number of numbers) this.#obsolete.add(number);
     for (const number of this.#obsolete) {

@@ -90,7 +90,8 @@ function inspect(disk: Disk, directory: string, version: Version | null): Map<nu
     if (header) checkFormat(file.path, header.version, JOURNAL_VERSION);
   }
   const { walFrom, nextFile } = version.edit;
-  // The log segment `walFrom` may have changes that no table has. If it is missing, a part of the store was lost.
+  // Log replay starts at segment `walFrom`, whose changes may be in no table yet. If that segment is missing, a part of
+  // the store was lost.
   if (walFrom > 0 && (segments[0] ?? Infinity) > walFrom) {
     throw missing(directory, `segment ${walFrom} of its log, or a part of its manifest`);
   }

@@ -104,7 +104,7 @@ function jobOfLevel0(version: Version): Job | null {
   const oldest = tables.at(-1);
   if (!oldest) return null;
   if (overlapping(version.levels[1]!, oldest.first, oldest.last).length === 0) {
-    // The oldest table overlaps no table of level 1. If it overlaps no younger table either, move it alone.
+    // The oldest table overlaps no table of level 1. If it overlaps no younger table either, move only it to level 1.
     const others = tables.slice(0, -1);
     if (overlapping(others, oldest.first, oldest.last).length === 0) return job(version, 0, [oldest]);
   }

@@ -48,7 +48,7 @@ export async function salvage(
       const rest = new TableCursor([meta], { open: () => table, aheadBytes: READ_AHEAD_BYTES, onHole });
       const run = { merge: new Merge([rest]), keeps: () => true, age, level, tableBytes: Infinity };
       added.push(...await writeTables(tree, run, turn));
-      // This text is used if all keys were readable. Then the damage was in the filter or index, or was temporary.
+      // `detail` is reported if all keys were readable. Then the damage was in the filter or index, or was temporary.
       const detail = "damage was found in this table earlier; all its records were saved";
       damage.push(...holes.length > 0 ? holes : [{ kind: "rebuilt", path, offset: 0, detail } as const]);
       removed.push(number);

@@ -41,8 +41,8 @@ export function tablePath(directory: string, number: number): string {
 }
 
 /**
- * Read a table's footer. Retry a few times if it lacks the expected `seed`. All tries may fail, so the caller must
- * check the seed too. Returns null if both copies of the footer are damaged.
+ * Read a table's footer. If it is damaged or its checksum seed is not `seed`, read it again a few times. The result may
+ * still have the wrong seed, so the caller must check it. Returns null if both copies of the footer are damaged.
  */
 export function readFooter(
   read: (into: Uint8Array, offset: number) => number,
@@ -70,7 +70,7 @@ export class Table {
     this.#owner = owner;
   }
 
-  /** Returns null when the table says that the key was removed, and undefined when it does not have the key. */
+  /** Returns the record of a key: null if this table marks the key as removed, undefined if the table lacks the key. */
   get(key: Uint8Array, keyBytes: number, hash: number): Uint8Array | null | undefined {
     const filter = this.#filter === undefined ? this.#loadFilter() : this.#filter;
     if (filter !== null && !mayHold(filter, hash)) return undefined;
@@ -122,7 +122,7 @@ export class Table {
     return this.contentOf(bytes, 0, sizeBytes, offset);
   }
 
-  /** Report damage to the owner of the table. Returns an error for the caller to throw. */
+  /** Report damage to the `Tables` object that this table belongs to. Returns an error for the caller to throw. */
   damage(offset: number, detail: string): EngineError {
     this.#owner.onDamage(this.meta, offset, detail);
     return new EngineError("corrupt", `${this.path} is damaged at offset ${offset}: ${detail}`);

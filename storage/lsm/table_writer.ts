@@ -40,7 +40,7 @@ export class TableWriter {
   readonly #pending = new ByteWriter(8 * 1024);
   #writtenBytes = 0;
   #first: Uint8Array | null = null;
-  /** The bound of the current block: a prefix of a key, by which the index finds this block (see `index.ts`). */
+  /** The current block's key in the index: a short key prefix that separates it from earlier blocks (`index.ts`). */
   #bound: Uint8Array = new Uint8Array(0);
   /** For each partition: the number and size of the entries added so far; see `Contents`. */
   readonly #contents: { partition: number; entries: number; removed: number; sizeBytes: number }[] = [];

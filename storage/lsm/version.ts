@@ -42,7 +42,7 @@ export interface TableMeta {
   readonly contents: readonly Contents[];
 }
 
-/** The id of a store. Both the manifest and the log record an id; if they differ, the higher `serial` wins. */
+/** The id of a store. The manifest and the write-ahead log both record one. The id with the higher `serial` counts. */
 export interface StoreId {
   readonly serial: number;
   readonly bytes: Uint8Array;
@@ -53,7 +53,7 @@ export interface Edit {
   readonly number: number;
   /** Whether the edit is a full snapshot of the version. A snapshot replaces all earlier edits. */
   readonly isWhole: boolean;
-  /** The first segment of the log with records that may not be in tables yet; 0 if there is no log yet. */
+  /** The first segment of the write-ahead log whose records may not be in tables yet; 0 if there is no log yet. */
   readonly walFrom: number;
   /** The sequence number of the memtable that the next startup creates. It is higher than every table's `age`. */
   readonly age: number;
@@ -74,7 +74,7 @@ export function firstEdit(storeId: StoreId): Edit {
   return { ...NO_CHANGES, number: 1, isWhole: true, walFrom: 0, age: 1, nextFile: 1, storeId };
 }
 
-/** The fields of an edit that change something. The other fields stay as in the current version. */
+/** The fields that a manifest edit changes. Omitted fields stay as they are in the current version. */
 export type Changes = Partial<Omit<Edit, "number" | "isWhole">>;
 
 /** Number of levels, including level 0. The last level has no size limit. */
@@ -125,7 +125,7 @@ export class Version {
     return this.#numbers.has(number);
   }
 
-  /** Returns the highest table `age` at which a dropped partition's entries are hidden; -1 if none are hidden. */
+  /** Returns the cutoff of a dropped partition: tables with an `age` up to it hide the partition. -1 if not dropped. */
   lineOf(partition: number): number {
     return this.drops.size === 0 ? NO_LINE : this.drops.get(partition) ?? NO_LINE;
   }
@@ -155,7 +155,7 @@ export class Version {
     return new Version({ ...this.edit, ...NO_CHANGES, ...changes, number, isWhole: false }, this);
   }
 
-  /** Describes this version as one edit that needs no earlier edits. */
+  /** Returns a full snapshot of this version, as one manifest edit that needs no earlier edits. */
   asWhole(number: number): Edit {
     return {
       ...this.edit,

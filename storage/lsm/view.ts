@@ -92,7 +92,10 @@ export class View {
     return { entries, done: true };
   }
 
-  /** Whether `get` finds a key in a damaged range. `get` skips a damaged table if its Bloom filter lacks the key. */
+  /**
+   * Whether `get` can return a key although it lies in the damaged range of a table. That is possible if the table's
+   * Bloom filter lacks the key, because `get` then skips the table.
+   */
   #isShown(partition: number, { key, keyBytes }: Cursor): boolean {
     try {
       return this.get(partition, key.slice(PARTITION_BYTES, keyBytes)) !== null;

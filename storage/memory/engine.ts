@@ -40,7 +40,7 @@ export interface MemoryEngineOptions extends CleanerOptions {
   readonly persist?: boolean;
 }
 
-/** The cleaner pauses each time it has checked this many entries, so that other work can run. */
+/** Compaction of the journal pauses each time it has checked this many keys, so that other work can run. */
 const SLICE_ENTRIES = 4096;
 
 const DONE = Promise.resolve();

@@ -14,7 +14,7 @@ import { journalDirectory, loadVote, openJournal } from "../data_directory.ts";
 
 export type Tools = Pick<Environment, "disk" | "clock" | "random" | "log">;
 
-/** Thrown when a task cannot begin, for example because the directory is in use. The message says why. */
+/** Thrown when work on a data directory cannot begin, for example because it is in use. The message says why. */
 export class Refused extends Error {
   override readonly name = "Refused";
 }

@@ -8,7 +8,7 @@ import { holding, storesIn, type Tools, withStore } from "./directory.ts";
 export interface DumpedKey {
   readonly partition: number;
   readonly key: Uint8Array;
-  /** If the record is damaged: the reason why it cannot be read. */
+  /** The key's object. If the record is damaged, `damaged` says why it cannot be read. */
   readonly object: StoredObject | { readonly damaged: string };
 }
 

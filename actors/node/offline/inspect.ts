@@ -77,7 +77,7 @@ export async function verifyDirectory(
   return { whole: damage.length === 0, damage, stores };
 }
 
-/** The result of compaction. If there is `damage`, nothing is compacted: the node must still find the damage. */
+/** The result of compaction. If there is `damage`, nothing is compacted, so that the node sees it when it starts. */
 export interface Compactions {
   readonly stores: readonly { readonly before: EngineStats; readonly after: EngineStats }[];
   readonly damage: readonly Damage[];

@@ -42,8 +42,9 @@ export interface Restoration {
 }
 
 /**
- * Find the backups to restore: the one in `backup` or, with `wholeCluster`, all those in subdirectories. Each goes to
- * the old path of its node, or to `target`. Several backups go to subdirectories of `target`.
+ * Find the backups to restore: the one in `backup` or, with `wholeCluster`, all those in subdirectories. Without
+ * `target`, each backup is restored to its node's old data directory. With `target`, a single backup is restored to
+ * `target`, and backups from subdirectories are restored to the subdirectories of `target` with the same names.
  *
  * @throws {Refused} when there is no backup, or a backup cannot be restored to its path
  */

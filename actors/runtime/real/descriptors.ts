@@ -18,7 +18,10 @@ const HELD = 160;
 
 /** For each kind of system call: the fraction of the reserved file descriptors that it must leave for other kinds. */
 const LEFT = {
-  /** Sockets may use only 20 % of the reserved descriptors. That is enough to reach members and to refuse clients. */
+  /**
+   * Sockets may use only 20 % of the reserved descriptors: enough to connect to members, and to accept a client in
+   * order to refuse it.
+   */
   socket: 0.8,
   /** Opening a file for reading must leave 20 % of the reserved file descriptors, so that writes can still proceed. */
   read: 0.2,
@@ -112,7 +115,7 @@ export class SpareDescriptors {
     try {
       while (this.#held.length <= this.#wanted) this.#held.push(openSync("/dev/null", "r"));
     } catch {
-      // No descriptor is left, or this process may not open /dev/null.
+      // Keep the reserve as it is: no descriptor is left, or this process may not open /dev/null.
     }
     this.#giveUpTo(Math.max(0, this.#held.length - 1));
   }

@@ -24,7 +24,7 @@ function syncError({ message }: Error, path: string): DiskError {
   return new DiskError("io", path, message);
 }
 
-/** Make a system call on a file, if necessary with a reserved file descriptor. Throws a {@link DiskError}. */
+/** Make a system call on a file. If the process is out of descriptors, use a reserved one. Throws {@link DiskError}. */
 function make<T>(path: string, task: () => T, use: "read" | "write" = "write"): T {
   try {
     return spareDescriptors.use(use, task);

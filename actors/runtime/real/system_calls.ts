@@ -81,7 +81,7 @@ export function handshakeError(error: unknown): NetworkError {
   return new NetworkError("failed", `${why} (${message})`);
 }
 
-/** Map a file system error to a disk error code; `io` if it is unknown. A failed sync is always `io` instead. */
+/** Map a file system error to a disk error code; `io` if it is unknown. Not for a failed sync, which is always `io`. */
 export function fileErrorCode(error: unknown): DiskErrorCode {
   return codeOf(FILE_ERRORS, error) ?? "io";
 }

@@ -43,7 +43,7 @@ export const REFUSAL_CODES = [
 const refused = variants(...REFUSAL_CODES.map((code) =>
   struct({
     code: constant(code),
-    /** An earlier start of the refused node that its data directory does not know. The directory is an older copy. */
+    /** An earlier start of the refused node that its data directory has no record of: the directory is an old copy. */
     forgotten: (code === "forgotten-life" ? processStart : constant(undefined)) as Layout<
       ProcessStart | undefined
     >,
@@ -65,7 +65,7 @@ const protocolVersion = published<Version>()(struct({ major: u16, minor: u16 }))
 /** The part of a hello that depends on the major version. */
 const introduction = struct({ flags: u8, facts: nullable(1, "follows", facts) });
 
-/** The first message of the handshake. It must be readable even if the other side speaks another protocol. */
+/** The first message of the handshake. Decoding also accepts another major version, or a foreign protocol. */
 export const HELLO: Message<Hello> = {
   number: 1,
   name: "hello",
