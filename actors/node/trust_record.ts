@@ -34,8 +34,8 @@ export function trustRecord({ remembersVotes, missing, rounds, outdated }: Saved
 }
 
 /**
- * Reads from the journal what the node may have forgotten. An absent field means that nothing was forgotten. A field
- * with an unknown value is read as the worst case.
+ * Reads the marks that say whether the node may have lost votes, writes or deletes. An absent mark means that nothing
+ * was lost. A mark with an unknown value counts as a loss.
  */
 export function savedTrust(journal: Pick<NodeJournal, "get">): SavedTrust {
   const field = <T>(values: readonly T[], name: string) => values[journal.get(name)?.[0] ?? 0] ?? values[1]!;

@@ -84,8 +84,8 @@ function survivors(gone: readonly Sibling[]): Sibling[] {
 
 /**
  * Builds the merged object. `known` lists the request ids of overwritten writes. A sibling with one of these ids is a
- * late retry, and is dropped. `gone` holds the siblings that the merge has already found to be overwritten. The ids of
- * both kinds of sibling are added to the list.
+ * late retry, and is dropped. `gone` holds the siblings that the merge has already found to be overwritten. The result
+ * lists the dropped siblings and those in `gone` as overwritten, too.
  *
  * Exception: if this would drop every sibling, a client has reused a request id for different writes. Then all siblings
  * are kept, because an extra value does less harm than a lost one.

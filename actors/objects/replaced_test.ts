@@ -36,7 +36,7 @@ function entriesOf(list: Uint8Array): string[] {
   );
 }
 
-Deno.test("replaced writes: merged lists keep the newest entries, in whatever order they are merged", () => {
+Deno.test("ids of overwritten writes: if merged lists exceed the size limit, the newest ids stay, in any order of merging", () => {
   fc.assert(fc.property(writes, writes, writes, (a, b, c) => {
     const [listA, listB, listC] = [withWrites(NONE, a), withWrites(NONE, b), withWrites(NONE, c)];
     const all = join(join(listA, listB), listC);
@@ -52,11 +52,11 @@ Deno.test("replaced writes: merged lists keep the newest entries, in whatever or
   }));
 });
 
-Deno.test("replaced writes: newestMs() returns the time of the newest write in a list, and 0 for an empty list", () => {
+Deno.test("ids of overwritten writes: newestMs() returns the time of the newest write in a list, and 0 for an empty list", () => {
   assertEquals([newestMs(withWrites(NONE, [{ requestId: idOf(1), wallMs: 7 }])), newestMs(NONE)], [7, 0]);
 });
 
-Deno.test("replaced writes: join() and withWrites() do not change their arguments", () => {
+Deno.test("ids of overwritten writes: join() and withWrites() do not change their arguments", () => {
   const one = withWrites(NONE, [{ requestId: idOf(1), wallMs: 1 }]);
   const before = one.slice();
   join(one, withWrites(one, [{ requestId: idOf(2), wallMs: 0 }]));
@@ -64,7 +64,7 @@ Deno.test("replaced writes: join() and withWrites() do not change their argument
   assert(NONE.length === 0);
 });
 
-Deno.test("replaced writes: has() does not confuse similar request ids", () => {
+Deno.test("ids of overwritten writes: has() does not confuse similar request ids", () => {
   const ids = ["a1".repeat(8), "a2".repeat(8)].flatMap((half) => [1, 2].map((n) => half + idOf(n).slice(16)))
     .concat("01".repeat(16), "02".repeat(16));
   for (const requestId of ids) {
@@ -73,7 +73,7 @@ Deno.test("replaced writes: has() does not confuse similar request ids", () => {
   }
 });
 
-Deno.test("replaced writes: faultOf() refuses lists that are too long, unsorted or have duplicate entries", () => {
+Deno.test("ids of overwritten writes: faultOf() refuses lists that are too long, unsorted or have duplicate entries", () => {
   const entry = (wallMs: number, n = 1) => withWrites(NONE, [{ requestId: idOf(n), wallMs }]);
   const all = Array.from({ length: LIMITS.replacedRequests }, (_, n) => entry(1 + n));
   const [one, two, last] = [entry(1), entry(2), entry(Number.MAX_SAFE_INTEGER)];

@@ -110,7 +110,7 @@ export class KnownKeys {
 
   constructor(readonly isOne: (object: StoredObject) => boolean) {}
 
-  /** Remembers a key if its object satisfies `isOne`. Otherwise, or if `object` is null, forgets the key. */
+  /** Remembers the key if its new object needs cleaning up, and otherwise forgets it. Null means no object. */
   note(partition: number, key: Uint8Array, object: StoredObject | null): void {
     const keys = this.#keys.get(partition);
     if (object === null || !this.isOne(object)) {

@@ -94,7 +94,7 @@ export class Flow {
     return sent;
   }
 
-  /** Raises node potentials so that flow may use the next cheapest arc. Returns false if no more flow can be sent. */
+  /** Min-cost flow: raises the potentials so that the next cheapest arc can be used. False if no more can flow. */
   #raise(): boolean {
     let step = Infinity;
     for (let node = 0; node < this.#nodes; node++) {

@@ -16,7 +16,7 @@ export class SimulatedRandom implements Random {
   readonly #path: string;
   readonly #state: Uint32Array;
 
-  /** @param path the seed and the purpose, such as `7/disk/n1`; the same path always gives the same numbers */
+  /** `path` is the seed and the purpose, such as `7/disk/n1`. The same path always gives the same numbers. */
   constructor(path: string) {
     this.#path = path;
     const name = encodeUtf8(path);

@@ -92,8 +92,8 @@ function sortBehind(arena: Arena, entries: Int32Array, depth: number, words?: Ui
 }
 
 /**
- * Move the keys that are shorter than `depth` bytes to the front, and return their count. The caller guarantees that
- * all keys, padded with zeros, have the same first `depth` bytes. So the short keys are sorted by length alone.
+ * Moves the keys that are shorter than `depth` bytes to the front, sorts them, and returns their count. The caller
+ * guarantees that these keys differ only in their number of trailing zero bytes, so they are sorted by length.
  */
 function endedFirst(arena: Arena, entries: Int32Array, depth: number): number {
   const ended = entries.filter((entry) => arena.keyBytes(entry) < depth);

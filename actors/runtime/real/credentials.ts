@@ -43,7 +43,7 @@ export interface Credentials {
   readonly authorities: readonly string[];
   /** The name that the certificate of the other side must have. */
   readonly name: string;
-  /** The certificates of this process, one for each secret. */
+  /** One TLS certificate for each shared secret of the cluster. There are several while the secret is being changed. */
   readonly certificates: readonly Certificate[];
   /** Keys that sign the causal contexts given to clients, so that a client cannot forge one. One key per secret. */
   readonly sealKeys: readonly Uint8Array[];
