@@ -92,8 +92,6 @@ export async function openNodeJournal(options: NodeJournalOptions): Promise<Node
 export class NodeJournal implements AsyncDisposable {
   /** The node's id: 32 hex digits, the same as long as the directory exists. */
   readonly identity: string;
-  /** Caches that `isCopy` has returned false, because every request calls `isCopy`. */
-  #isOriginal = false;
   /** Values that were appended to the journal but are not durable yet, the oldest first. */
   #pending: Fact[] = [];
   #rewriting: Promise<void> | null = null;
@@ -180,10 +178,8 @@ export class NodeJournal implements AsyncDisposable {
 
   /** Whether this directory is a copy: its creation time differs from the one that was saved in the journal. */
   get isCopy(): boolean {
-    if (this.birth === null || this.#isOriginal) return false;
     const known = this.facts.get(BIRTH);
-    this.#isOriginal = known !== undefined && equalBytes(known, this.birth);
-    return !this.#isOriginal;
+    return this.birth !== null && (known === undefined || !equalBytes(known, this.birth));
   }
 
   /** Record that this moved or restored directory has the node's newest data. From then on, `isCopy` is false. */

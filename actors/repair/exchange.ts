@@ -185,7 +185,7 @@ class Exchange {
   /** Divides a range of keys, and returns the parts that differ. If it cannot be divided, repairs its keys instead. */
   async #divide(whole: Difference): Promise<readonly Difference[]> {
     const { after, upTo, isUnknown } = whole;
-    // The other replica could not yet give a hash for this range, so the range may be equal. Compare it again first.
+    // One of the replicas could not give a hash for this range, so the range may be equal. Compare it again first.
     if (isUnknown && (await this.#compare(await this.#pieces(whole, 1))).length === 0) return [];
     const pieces = await this.#pieces(whole, this.options.fanOut ?? 16);
     if (pieces.digests.length > 1) {
