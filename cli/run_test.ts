@@ -270,20 +270,20 @@ Deno.test("replace: it asks a known member for the old member's id, and sends th
   assertEquals([world.code, world.stdout], [0, `{"message":"Ok","epoch":7}\n`]);
   assertEquals(world.addresses, ["127.0.0.1:3001", "127.0.0.1:3004"]);
   assertEquals(world.asked.at(-1), ["replace", { known: "127.0.0.1:3001", old: "2".repeat(32) }]);
-  const taken = { ok: false, code: "address-taken", message: "a:1 is the address of 22" };
   const member = { ok: false, code: "already-member", message: "this node is a member already" };
   const late = await denamo("replace 2222 -p 3004 --known-cluster-node 127.0.0.1:3001", {
     admin: { ...admin, replace: member },
   });
   assertMatch(JSON.parse(late.stderr).error.message, /; if status still shows a dead member, remove it with/);
-  const early = await denamo("replace 2222 -p 3004 --known-cluster-node 127.0.0.1:3001", {
-    admin: { ...admin, replace: taken },
-  });
-  assertEquals(early.code, 1);
-  assertMatch(
-    JSON.parse(early.stderr).error.message,
-    /of 22: name this member as the one to replace, and wait until/,
-  );
+  const advice = { 1: /: name this member as the one to replace/, 2: /still counts as alive: .* try again/ };
+  for (const [digit, expected] of Object.entries(advice)) {
+    const taken = { ok: false, code: "address-taken", message: `a:1 is the address of ${digit.repeat(32)}` };
+    const refused = await denamo("replace 2222 -p 3004 --known-cluster-node 127.0.0.1:3001", {
+      admin: { ...admin, replace: taken },
+    });
+    assertEquals(refused.code, 1);
+    assertMatch(JSON.parse(refused.stderr).error.message, expected);
+  }
 });
 
 Deno.test("--plan shows what would move, and changes nothing", async () => {

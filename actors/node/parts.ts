@@ -75,7 +75,7 @@ export function materialsOf(
     save: (rounds) => trust.save([roundsFact(state.ring, rounds)]),
   });
   trust.onOlderCopy = () => {
-    const facts = { life: journal.startNumber, announced: collection.announced };
+    const facts = { startNumber: journal.startNumber, tombstoneRound: collection.announced };
     env.log.error(trust.now.mayVote ? MISSED_ROUND : OLDER_COPY, facts);
     collection.forgetReports();
     const told = system.ref<ReplicaStoreProtocol>("replica_store").tell("loseAll", {});

@@ -187,12 +187,15 @@ export class NodeState {
   ): RuntimeFigures {
     const { deadLetters, remoteLost, perActor } = system.stats();
     const { isConfirmed, mayVote } = this.trust.now;
+    const isMoved = this.#journal.isCopy;
     return {
       isStopping: this.condition !== null,
       refusing: this.#journal.refusing,
       isConfirmed,
+      isMoved,
+      hasLostVote: isMoved ? !savedTrust(this.#journal).remembersVotes : !mayVote,
       condition: this.condition ?? this.#journal.refusing ??
-        (this.#journal.isCopy && !isConfirmed ? MOVED : null),
+        (isMoved && !isConfirmed ? MOVED : null),
       status: {
         ...others,
         votes: mayVote,

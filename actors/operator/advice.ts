@@ -17,7 +17,15 @@ export function startAgain(address: string, name = "it"): Help {
 }
 
 export function follow(address: string): Help {
-  return run("status", address, "nothing to do; see the progress");
+  return run("watch", address, "nothing to do; to see when it ends");
+}
+
+/** Advises `restore-votes`, with the condition under which it is safe: see `restore_votes.ts`. */
+export function restoreVotes(address: string, condition = ""): Help {
+  const purpose =
+    "make sure that all members are up and that no other node of this cluster is left, not even one " +
+    "that joined after the backups or copies were made; then let all members vote again";
+  return run("restore-votes", address, condition + purpose);
 }
 
 export function resume(address: string): Help {

@@ -7,11 +7,16 @@ import type { HintStoreProtocol, HintStoreStatus } from "../handoff/handoff_prot
 import type { ReplicaStoreStatus } from "../replica_store/store_protocol.ts";
 import type { CurrentRing } from "../ring_manager/ring_protocol.ts";
 import type { ProcessFigures } from "../runtime/real/process.ts";
+import type { OperatorActorProtocol } from "./operator_protocol.ts";
 import { ASK, type Link, type LinksProtocol, type Operator, type RuntimeFigures } from "./options.ts";
 import { type Facts, findProblems, type Reach } from "./problems.ts";
 import { Memory, type Verdict } from "./verdict.ts";
 
 export const LOOK_MS = 5_000;
+/** How long a check waits for the reports of other members. Short, because health probes wait for the check. */
+const REPORT = { timeoutMs: 300 };
+/** The most members that a node with a vote asks for their reports in one check. */
+const MOST_ASKED = 10;
 
 export interface Look {
   readonly current: CurrentRing;
@@ -42,8 +47,11 @@ export class Health {
 
   constructor(readonly self: Operator) {}
 
-  /** Returns the node's state. Rejects if one of the node's actors does not answer. */
-  async look(): Promise<Look> {
+  /**
+   * Returns the node's state. Rejects if one of the node's actors does not answer. With `asksOthers`, the verdict also
+   * considers which other members can vote.
+   */
+  async look({ asksOthers = false } = {}): Promise<Look> {
     const { context, options, ringManager, replicaStore } = this.self;
     const [current, store, hints, coordinator, news, links] = await Promise.all([
       ringManager.ask("current", {}, ASK),
@@ -55,7 +63,8 @@ export class Health {
     ]);
     const [runtime, process] = [options.runtime(), options.process()];
     const seen = { current, store, hints, coordinator, news, links, runtime, process };
-    const facts = this.#factsOf(seen, await this.#incomplete(seen));
+    const reports = asksOthers ? await this.#reports(seen) : new Map();
+    const facts = this.#factsOf(seen, await this.#incomplete(seen), reports);
     return {
       ...seen,
       verdict: this.#memory.verdictFor(findProblems(facts), context.environment.clock.now()),
@@ -90,6 +99,20 @@ export class Health {
     }
   }
 
+  /** Asks live members for their problems. A node without a vote asks all, because its advice depends on a majority. */
+  async #reports({ news, links, runtime }: Seen): Promise<Facts["reports"]> {
+    const connected = new Set(links.filter((link) => link.connected).map(({ node }) => node));
+    const asked = news.filter(({ node, liveness }) => liveness === "alive" && connected.has(node))
+      .map(({ node }) => node).sort().slice(0, runtime.hasLostVote ? Infinity : MOST_ASKED);
+    const answers = await Promise.all(
+      asked.map((node) =>
+        this.self.context.ref<OperatorActorProtocol>({ node, actor: "operator" }).ask("summary", {}, REPORT)
+          .then(({ problems }) => [[node, problems] as const], () => [])
+      ),
+    );
+    return new Map(answers.flat());
+  }
+
   async #incomplete({ current: { ring }, store }: Seen): Promise<ReadonlySet<number>> {
     if (store.suspects + store.notWhole === 0) return new Set();
     const { outdated, losses } = await this.self.replicaStore.ask("listIncomplete", {}, ASK);
@@ -102,11 +125,12 @@ export class Health {
   #factsOf(
     { current: { ring, isFenced }, store, hints, coordinator, news, links, runtime }: Seen,
     incomplete: ReadonlySet<number>,
+    reports: Facts["reports"],
   ): Facts {
     const { options, candidacy } = this.self;
     const { node, member, directory, quorum, seeds, budget, addresses } = options;
     const members = addresses.located(ring.members);
-    const { isStopping, refusing, isConfirmed, status } = runtime;
+    const { isStopping, refusing, isConfirmed, isMoved, hasLostVote, status } = runtime;
     const cut = new Set(links.filter(({ connected }) => !connected).map((link) => link.node));
     const reachOf = (view: MemberView): Reach =>
       view.liveness === "alive" && cut.has(view.node) ? "unreachable" : view.liveness;
@@ -126,7 +150,9 @@ export class Health {
         : null,
       isFenced,
       isConfirmed,
-      votes: status.votes,
+      isMoved,
+      hasLostVote,
+      reports,
       refusing: { store: store.engine.refusing, others: refusing ?? hints.refusing },
       damagedFiles: store.engine.damagedFiles,
       incomplete,

@@ -63,7 +63,7 @@ export function operator(options: OperatorOptions): ActorSpec<OperatorActorProto
         });
       return {
         status: () => views.status(self, health),
-        health: async () => (await health.look()).verdict,
+        health: async () => (await health.look({ asksOthers: true })).verdict,
         clusterState: async () => views.clusterState(self, await currentRing(self)),
         overview: cached(clock, views.FRESH_MS, () => views.overview(self, reports)),
         ring: () => views.ringView(self),

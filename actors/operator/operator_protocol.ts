@@ -87,7 +87,7 @@ export type NodeStatus = {
   readonly members: number;
   readonly alive: number;
   readonly underReplicated: boolean;
-  /** Whether the node may vote on ring changes. False if it may have forgotten an earlier vote through data loss. */
+  /** Whether the node may vote on ring changes. False if it may have forgotten a vote, or while it is `moved`. */
   readonly votes: boolean;
   readonly moves: MovesView | null;
   readonly coordinator: CoordinatorStatus;

@@ -57,7 +57,8 @@ export interface OtherNodes {
 
 type RuntimeStatus = "uptimeMs" | "votes" | "clockAheadMs" | "openHttp" | "traces" | "messages" | "actors";
 
-export interface RuntimeFigures extends Pick<Facts, "isStopping" | "isConfirmed"> {
+export interface RuntimeFigures
+  extends Pick<Facts, "isStopping" | "isConfirmed" | "isMoved" | "hasLostVote"> {
   readonly status: Pick<NodeStatus, RuntimeStatus>;
   /**
    * Why the node does not serve normally: `draining`, `moved: …`, or the reason in the field `refusing`. Null if the

@@ -3,10 +3,22 @@
 import type { Liveness } from "../gossiper/rumour.ts";
 import type { HintTarget } from "../handoff/handoff_protocol.ts";
 import type { NodeId } from "../objects/ids.ts";
+import { majority } from "../ring_manager/commit.ts";
 import { isGone, isStaying, receiversOf } from "../ring_manager/moves.ts";
 import { effectiveQuorum, type Member, ownersOf, type Ring, underReplicated } from "../ring_manager/ring.ts";
 import { LIMITS } from "../runtime/limits.ts";
-import { addNode, are, counted, follow, nextAddress, replaceAt, resume, run, startAgain } from "./advice.ts";
+import {
+  addNode,
+  are,
+  counted,
+  follow,
+  nextAddress,
+  replaceAt,
+  restoreVotes,
+  resume,
+  run,
+  startAgain,
+} from "./advice.ts";
 import { type Finding, type Help, type Problem, type ProblemCode, worstFirst } from "./verdict.ts";
 
 /** How this node reaches a member. `unreachable`: gossip says that it is alive, but there is no connection to it. */
@@ -27,7 +39,12 @@ export interface Facts {
   readonly isFenced: boolean;
   /** Whether other members have confirmed that this node's data is no old copy. Until then, it does not count for R. */
   readonly isConfirmed: boolean;
-  readonly votes: boolean;
+  /** Whether the data directory was moved or restored, and not all members have confirmed it yet. */
+  readonly isMoved: boolean;
+  /** Whether this node may have forgotten a vote on a membership change. Moving a directory loses no vote. */
+  readonly hasLostVote: boolean;
+  /** The problems that other members report. Contains only members that were asked and have answered. */
+  readonly reports: ReadonlyMap<NodeId, readonly Problem[]>;
   /** Why writes to the replica store, or to the node's other files, fail: a full disk or an earlier I/O error. */
   readonly refusing: { readonly store: string | null; readonly others: string | null };
   readonly damagedFiles: number;
@@ -56,6 +73,7 @@ const HINTS_MS = 60_000;
 /** Failed requests are reported only if there were at least 10 recent requests, and at least 1 in 10 has failed. */
 const FEW_REQUESTS = 10;
 const DISK_PROBLEMS: readonly ProblemCode[] = ["disk-full", "poisoned"];
+const NO_VOTE = "has no vote on membership changes, because its data directory may have lost an earlier vote";
 
 export function findProblems(facts: Facts): Finding[] {
   const found = [
@@ -72,7 +90,9 @@ export function findProblems(facts: Facts): Finding[] {
     damaged(facts),
     incomplete(facts),
     ...hints(facts),
+    noVotingMajority(facts),
     noVote(facts),
+    ...othersWithoutVote(facts),
     clockOff(facts),
     paused(facts),
     tooFewMembers(facts),
@@ -109,7 +129,8 @@ function notLetIn({ asks, address, directory }: Facts): Finding | null {
       "member there";
     const purpose = "wrong directory? stop this node, and start it with the right one";
     const restart = { purpose, command: `denamo server -p ${port} --seeds ${seed} --storage-path DIR` };
-    const takeOver = replaceAt(address, address, seed, "data lost? let this node take that member's place");
+    const lost = "data lost? wait until that member counts as down (about 10 s), then take its place";
+    const takeOver = replaceAt(address, address, seed, lost);
     return failing("not-let-in", message, [restart, takeOver]);
   }
   const why = refusal === null ? `no answer from ${seeds.join(", ")}` : `${refusal.by}: ${refusal.message}`;
@@ -195,11 +216,23 @@ function refusals({ refusing: { store, others }, directory }: Facts): Finding[] 
   return found;
 }
 
-function unconfirmed({ isConfirmed, ring, node, asks }: Facts): Finding | null {
+function unconfirmed(facts: Facts): Finding | null {
+  const { isConfirmed, isMoved, ring, node, asks } = facts;
   const others = ring.members.filter(({ id }) => id !== node);
   if (isConfirmed || asks !== null || others.length === 0) return null;
+  const silent = others.filter(({ id }) => !isGone(ring, id) && reachOf(facts, id) !== "alive");
+  const awaited = silent.length > 0 ? silent : others;
+  const help = awaited.map(({ address }) => run("health", address, `see whether ${address} answers`));
+  if (isMoved) {
+    const who = silent.length === 0
+      ? ""
+      : `; no answer from ${silent.map(({ address }) => address).join(", ")}`;
+    const message =
+      "this node's directory was moved or restored: the node does not vote or count for reads " +
+      `until all other members have confirmed it${who}`;
+    return degraded("unconfirmed", message, help);
+  }
   const message = "this node's answers do not count yet: other members must confirm that its data is current";
-  const help = others.map(({ address }) => run("health", address, `see whether ${address} answers`));
   return { ...degraded("unconfirmed", message, help), graceMs: RECONNECT_MS };
 }
 
@@ -217,16 +250,25 @@ function incomplete({ incomplete: { size }, isPaused, address }: Facts): Finding
   return degraded("incomplete", message, [isPaused ? resume(address) : follow(address)]);
 }
 
-function noVote({ votes, ring, address, node, seeds }: Facts): Finding | null {
-  const other = ring.members.find(({ id }) => id !== node);
-  if (votes || other === undefined) return null;
-  const message =
-    "this node has no vote on membership changes, because its data directory may have lost an earlier vote";
+function noVote(facts: Facts): Finding | null {
+  const { hasLostVote, ring, address, node, seeds } = facts;
+  const others = ring.members.filter(({ id }) => id !== node);
+  if (!hasLostVote || others.length === 0) return null;
+  const message = `this node ${NO_VOTE}`;
+  if (needsRestoredVotes(facts)) return degraded("no-vote", message, [restoreVotes(address)]);
+  const voters = others.filter(({ id }) => facts.reports.has(id) && mayVote(facts, id));
   const free = nextAddress(ring, seeds);
-  return degraded("no-vote", message, [
-    replaceAt(address, free, other.address, `replace it by an empty node: start one at ${free}, then type`),
-    run("restore-votes", address, "or, if all members were restored from backups, let them all vote again"),
-  ]);
+  const known = (voters[0] ?? others[0]!).address;
+  const replace = (condition: string) => {
+    const purpose =
+      `${condition}replace it by an empty node: start one at ${free} without --seeds, then type`;
+    return replaceAt(address, free, known, purpose);
+  };
+  const help = voters.length >= majority(ring) ? [replace("")] : [
+    replace("if more than half of the members are up and can vote, "),
+    restoreVotes(address, "if at least half of the members have no vote: "),
+  ];
+  return degraded("no-vote", message, help);
 }
 
 function clockOff({ clockAheadMs }: Facts): Finding | null {
@@ -272,7 +314,7 @@ function members(facts: Facts): Finding[] {
     const remove = run(`force-remove ${address}`, own, "if it will not come back, remove it");
     const help = [
       startAgain(address),
-      ...way === "down" && hasMajority(facts) ? [empty, replace, remove] : [],
+      ...way === "down" && canChangeMembers(facts) ? [empty, replace, remove] : [],
     ];
     return [{ ...degraded("member-down", message, help), member: address }];
   });
@@ -301,6 +343,56 @@ function noMajority(facts: Facts): Finding | null {
   const other = ring.members.find(({ id }) => id !== node);
   const help = other === undefined ? [] : [run("health", other.address, purpose)];
   return degraded("no-majority", message, help);
+}
+
+/** Returns a problem that another member reports about itself. */
+function reported({ reports }: Facts, id: NodeId, code: ProblemCode): Problem | undefined {
+  return reports.get(id)?.find((problem) => problem.code === code && problem.member === null);
+}
+
+function hasLostVote(facts: Facts, id: NodeId): boolean {
+  return id === facts.node ? facts.hasLostVote : reported(facts, id, "no-vote") !== undefined;
+}
+
+/** Whether a member can vote now. A live member that has sent no report is assumed to vote. */
+function mayVote(facts: Facts, id: NodeId): boolean {
+  const isWaiting = id === facts.node ? facts.isMoved : reported(facts, id, "unconfirmed") !== undefined;
+  return reachOf(facts, id) === "alive" && !isWaiting && !hasLostVote(facts, id);
+}
+
+function canChangeMembers(facts: Facts): boolean {
+  return facts.ring.members.filter(({ id }) => mayVote(facts, id)).length >= majority(facts.ring);
+}
+
+/** Whether so many members have lost their vote that the others are no majority, even if they are all up. */
+function needsRestoredVotes(facts: Facts): boolean {
+  const { members } = facts.ring;
+  return members.length > 1 &&
+    members.filter(({ id }) => !hasLostVote(facts, id)).length < majority(facts.ring);
+}
+
+function noVotingMajority(facts: Facts): Finding | null {
+  if (!needsRestoredVotes(facts)) return null;
+  const { ring: { members }, address } = facts;
+  const lost = members.filter(({ id }) => hasLostVote(facts, id)).length;
+  const message = `the membership cannot change: ${lost} of ${members.length} members ${
+    lost === 1 ? "has" : "have"
+  } no vote`;
+  return { ...degraded("no-voting-majority", message, [restoreVotes(address)]), forMs: 0 };
+}
+
+function othersWithoutVote(facts: Facts): Finding[] {
+  const isStuck = needsRestoredVotes(facts);
+  return facts.ring.members.flatMap(({ id, address }) => {
+    const problem = reported(facts, id, "no-vote");
+    if (problem === undefined || isGone(facts.ring, id)) return [];
+    const help = isStuck ? restoreVotes(facts.address) : run("status", address, "see what helps there");
+    return [{
+      ...degraded("no-vote", `${address} ${NO_VOTE}`, [help]),
+      member: address,
+      forMs: problem.forMs,
+    }];
+  });
 }
 
 function changeWaits(facts: Facts): Finding | null {

@@ -25,6 +25,7 @@ export type ProblemCode =
   | "hints-full"
   | "hints-stuck"
   | "no-vote"
+  | "no-voting-majority"
   | "clock-off"
   | "paused"
   | "under-replicated";
@@ -45,8 +46,11 @@ export type Problem = {
 /** A node's health: its problems, sorted worst first, and the severity of the worst problem. */
 export type Verdict = { readonly severity: Severity; readonly problems: readonly Problem[] };
 
-/** A problem that one health check has found. With `graceMs`, it is reported only once it has lasted that long. */
-export type Finding = Omit<Problem, "forMs"> & { readonly graceMs?: number };
+/**
+ * A problem that one health check has found. With `graceMs`, it is reported only once it has lasted that long. `forMs`
+ * is set if the problem comes from other members' reports, because the periodic check does not track those.
+ */
+export type Finding = Omit<Problem, "forMs"> & { readonly graceMs?: number; readonly forMs?: number };
 
 /** Tracks how long each problem has lasted, and hides a problem until its grace period has passed. */
 export class Memory {
@@ -60,7 +64,7 @@ export class Memory {
       const since = this.#since.get(key) ?? nowMs;
       this.#since.set(key, since);
       const { graceMs = 0, ...problem } = finding;
-      const forMs = Math.round(nowMs - since);
+      const forMs = finding.forMs ?? Math.round(nowMs - since);
       return forMs < graceMs ? [] : [{ ...problem, forMs }];
     });
     return { severity: problems[0]?.severity ?? "healthy", problems };

@@ -40,7 +40,7 @@ type ListenerProtocol = { describe: [Record<never, never>, { clients: number }] 
 export async function status(self: Operator, health: Health): Promise<NodeStatus> {
   const { options, context, candidacy } = self;
   const [look, repair, copies, listener, collection] = await Promise.all([
-    health.look(),
+    health.look({ asksOthers: true }),
     context.ref<AntiEntropyProtocol>("anti_entropy").ask("describe", {}, ASK),
     context.ref<RefillerProtocol>("refiller").ask("describe", {}, ASK),
     context.ref<ListenerProtocol>("listener").ask("describe", {}, ASK),

@@ -90,7 +90,7 @@ export const get = command({
   name: "get",
   summary: "Read a key: its values and the context to write it back with",
   details:
-    "Prints JSON. A value that is not UTF-8 is shown as value_base64. Exits 3 if the key does not exist.\n" +
+    "Prints JSON. A value that is not UTF-8 is shown as value_base64. Exits 3 if the list of values is empty.\n" +
     "--raw prints a single value, byte for byte. If there are several, it prints none of them, and exits 4.",
   examples: ["get -p 3001 -k foo", "get -k photo --raw > photo.jpg"],
   flags: {

@@ -135,9 +135,10 @@ export const leave = command({
 
 /** Maps an error code to advice that is appended to the error message. */
 const REPLACE_ADVICE = {
-  "address-taken": ": name this member as the one to replace, and wait until status shows it as down",
+  "address-taken": ": name this member as the one to replace, or start the new node at another address",
   "already-member": "; if status still shows a dead member, remove it with denamo force-remove",
 };
+const STILL_ALIVE = ", which still counts as alive: if it has just stopped, try again in about ten seconds";
 
 export const replace = command({
   name: "replace",
@@ -153,7 +154,13 @@ export const replace = command({
     const id = await memberOf(member, name!);
     await using client = await connectTo(flags, context);
     if (flags.plan) return await showPlan(client, context, { kind: "replace", id, known });
-    const { epoch } = accepted(await client.admin("replace", { known, old: id }), REPLACE_ADVICE);
+    const outcome = await client.admin("replace", { known, old: id });
+    // The refusal `address-taken` names the member that has the new node's address.
+    const isNamed = !outcome.ok && outcome.message.includes(id);
+    const { epoch } = accepted(outcome, {
+      ...REPLACE_ADVICE,
+      ...isNamed && { "address-taken": STILL_ALIVE },
+    });
     await finish(flags, client, context, { epoch });
   },
 });
@@ -193,10 +200,11 @@ export const restoreVotes = command({
   name: "restore-votes",
   summary: "Let members that were restored from backups vote on membership changes again",
   details:
-    "A restored member may have forgotten a vote, so it does not vote. If most members were restored, the\n" +
-    "membership cannot change until you run this command. Run it only if no other node of this cluster is left, not\n" +
-    "even one that joined after the backups were made. All members must answer. If most members can vote, the\n" +
-    "command is refused: replace each member that cannot vote by an empty node (denamo replace).",
+    "A member that runs on a backup or an older copy may have forgotten a vote, so it does not vote. If at least\n" +
+    "half of the members have no vote, the membership cannot change until you run this command. Run it only if no\n" +
+    "other node of this cluster is left, not even one that joined after the backups or copies were made. All\n" +
+    "members must answer. If most members can vote, the command is refused: replace each member that cannot vote\n" +
+    "by an empty node (denamo replace).",
   examples: ["restore-votes -p 3001"],
   flags: WHERE,
   async run(flags, context) {

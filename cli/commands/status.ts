@@ -1,6 +1,7 @@
 import type { HintStoreStatus } from "../../actors/handoff/handoff_protocol.ts";
 import type { NodeStatus } from "../../actors/operator/operator_protocol.ts";
 import type { BudgetStatus } from "../../actors/repair/budget.ts";
+import { COLLECTOR_CORE } from "../../actors/repair/collection_core.ts";
 import type { EngineStats } from "../../storage/engine.ts";
 import { command, JSON_FLAG, show, WHERE } from "../command.ts";
 import { MIB } from "../config.ts";
@@ -148,14 +149,19 @@ function repaired(repair: NodeStatus["repair"]): string {
   ].join(", ");
 }
 
+/** The usual time from a delete to the collection of its tombstone: the pause between rounds, and a round's waits. */
+const COLLECTED_AFTER_MS = COLLECTOR_CORE.everyMs + 1.5 * COLLECTOR_CORE.waitMs;
+
 function tombstones({ store, collection }: NodeStatus, paint: Paint): string {
-  const { sealed, isSure, says, waitedFor } = collection;
+  const { sealed, isSure, says, waitedFor, leader } = collection;
+  const isDue = store.tombstones.known > 0 && waitedFor.length === 0 && leader !== null;
   return [
     `${store.tombstones.known} known, ${store.tombstones.collected} collected, round ${sealed}`,
     ...(isSure ? [] : [paint.yellow("asking others for the round")]),
     ...(waitedFor.length > 0 ? [paint.yellow(`waiting for ${waitedFor.map(brief).join(", ")}`)] : []),
     ...(waitedFor.length === 0 && says !== "" ? [says] : []),
-  ].join(", ");
+  ].join(", ") +
+    (isDue ? `; collection takes about ${Math.ceil(COLLECTED_AFTER_MS / 60_000)} min after a delete` : "");
 }
 
 function hintsHeld(hints: HintStoreStatus, paint: Paint): string {

@@ -94,6 +94,12 @@ Deno.test("status: it shows the state of the node, and everything that may need 
   assertEquals(shown.trimEnd().split("\n").at(-1)!.split(/ +/), ["coordinator", "12345", "0", "0", "1"]);
 });
 
+Deno.test("status: it says when tombstones are collected, unless the collection waits for a member", () => {
+  const collection = { ...STATUS.collection, says: "", waitedFor: [] };
+  assert(showStatus({ ...STATUS, collection }, plain).includes("round 5; collection takes about 5 min"));
+  assert(showStatus(STATUS, plain).includes("round 5, waiting for 33333333\n"));
+});
+
 Deno.test("commands print tables on a terminal, and otherwise JSON; colours do not change the columns", async () => {
   const admin = { status: STATUS, clusterState: STATE, health: WELL, ring: RING, explain: EXPLANATION };
   const state = { ...STATE, verdict: WELL };

@@ -37,7 +37,9 @@ export const WELL: Facts = {
   asks: null,
   isFenced: false,
   isConfirmed: true,
-  votes: true,
+  isMoved: false,
+  hasLostVote: false,
+  reports: new Map(),
   refusing: { store: null, others: null },
   damagedFiles: 0,
   incomplete: new Set(),
@@ -50,6 +52,14 @@ export const WELL: Facts = {
 
 const LONE: Ring = createRing(seed);
 const LEAVING = { since: 1, joining: null, leaving: B, gone: [], motions: [] };
+const NO_VOTE = {
+  code: "no-vote",
+  member: null,
+  severity: "degraded",
+  message: "",
+  forMs: 9,
+  help: [],
+} as const;
 const mebibytes = (count: number) => count * 2 ** 20;
 
 /** For each case, the codes of the problems, the worst first, and the facts that differ from {@link WELL}. */
@@ -101,7 +111,10 @@ export const CASES: readonly (readonly [codes: readonly string[], change: Partia
     reach: new Map([[B, "alive"], [C, "down"]]),
   }],
   [["hints-stuck"], { hints: [{ node: C, count: 9, bytes: 90 }] }],
-  [["no-vote"], { votes: false }],
+  [["unconfirmed"], { isConfirmed: false, isMoved: true }],
+  [["no-vote"], { hasLostVote: true }],
+  [["no-vote"], { reports: new Map([[B, [NO_VOTE]]]) }],
+  [["no-voting-majority", "no-vote", "no-vote"], { hasLostVote: true, reports: new Map([[B, [NO_VOTE]]]) }],
   [["clock-off"], { clockAheadMs: -60_000 }],
   [["paused"], { isPaused: true }],
   [["under-replicated"], { ring: LONE, reach: new Map() }],
