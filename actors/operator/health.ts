@@ -101,6 +101,8 @@ export class Health {
 
   /** Asks live members for their problems. A node without a vote asks all, because its advice depends on a majority. */
   async #reports({ news, links, runtime }: Seen): Promise<Facts["reports"]> {
+    // Tools poll a starting node until it is ready. Their polls should not cause messages to other members.
+    if (runtime.status.uptimeMs < LOOK_MS && !runtime.hasLostVote) return new Map();
     const connected = new Set(links.filter((link) => link.connected).map(({ node }) => node));
     const asked = news.filter(({ node, liveness }) => liveness === "alive" && connected.has(node))
       .map(({ node }) => node).sort().slice(0, runtime.hasLostVote ? Infinity : MOST_ASKED);

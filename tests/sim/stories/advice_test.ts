@@ -4,7 +4,7 @@ import type { Verdict } from "../../../actors/operator/verdict.ts";
 import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testing/assert.ts";
 import { machine, onStage, type Stage, statusOf } from "../stage.ts";
 
-/** Starts the nodes at `indexes` from older copies of their disks, one after the other, so that they lose their votes. */
+/** Starts the nodes at `indexes` from older copies of their disks, so that they lose their votes. */
 async function startFromOlderCopies(stage: Stage, indexes: readonly number[]): Promise<void> {
   const { cluster, world, sleep } = stage;
   for (const index of indexes) {
