@@ -94,7 +94,7 @@ Deno.test("FAULTS 31: if a retried write was stored twice and one copy was delet
   assertEquals(dotsOf(merge(deleted, later)), ["a2"]);
 });
 
-Deno.test("object: the request ids of replaced writes are still remembered after a write with a timestamp in the far future", () => {
+Deno.test("object: the request ids of overwritten writes, which identify retries, are still recorded after a write with a far-future timestamp", () => {
   let object = created(null, write(1, at(A, 1), { wallMs: Number.MAX_SAFE_INTEGER - 1000 }));
   for (let n = 2; n <= 3 * LIMITS.replacedRequests; n++) {
     object = created(object, write(n, at(A, n), { context: object.clock, wallMs: n }));

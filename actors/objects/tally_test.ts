@@ -451,7 +451,7 @@ Deno.test("counter: an increment of an expired counter is not lost if another no
   assertEquals(world.replicas.map((replica) => world.shown(replica)), ["1", "1", "1", "1"]);
 });
 
-Deno.test("counter: increments survive a value that had expired before them on another replica (seed 9405137)", () => {
+Deno.test("counter: an increment is kept if it is made after the counter expired, on a replica that missed the write with the TTL (seed 9405137)", () => {
   for (const isRemoved of [false, true]) {
     const world = new World(CORE);
     const steps: Step[] = [
@@ -534,11 +534,11 @@ function shownAfterExpiry(...replicas: StoredObject[]): string[] {
 
 const addedAt = (wallMs: number) => replicaWith("b", { text: "5", adds: true, wallMs });
 
-Deno.test("counter: an increment on a replica that lacks the value counts only if made after the expiry", () => {
+Deno.test("counter: if a replica missed the write that set a counter with a TTL, an increment there counts only if made after the counter expired", () => {
   assertEquals([shownAfterExpiry(addedAt(2_000)), shownAfterExpiry(addedAt(2_001))], [[], ["5"]]);
 });
 
-Deno.test("counter: an increment at the expiry time of its own value does not make later increments expire", () => {
+Deno.test("counter: an increment made exactly at the counter's expiry time does not make later increments expire", () => {
   const set = { text: "20", wallMs: 500, expiresMs: 3_000 };
   const older = replicaWith("c", set, { text: "1", adds: true, wallMs: 3_000, nowMs: 2_999 });
   assertEquals(shownAfterExpiry(older, addedAt(7_000)), ["5"]);

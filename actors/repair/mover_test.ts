@@ -199,7 +199,7 @@ Deno.test("partition mover: it checks the ring more often during a change, and c
   await stop();
 });
 
-Deno.test("partition mover: a bug in its code crashes it, and is not mistaken for a silent member", async () => {
+Deno.test("partition mover: an exception in the mover's own code crashes the actor, and is not mistaken for a member that does not answer", async () => {
   const driverOf = () => {
     throw new TypeError("the test says so");
   };

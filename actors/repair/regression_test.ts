@@ -68,7 +68,7 @@ Deno.test("refiller: an outdated copy is dropped or merged as soon as the other 
   assertEquals(all.told, [dropped(0), dropped(1), merged]);
 });
 
-Deno.test("refiller: damaged files are rebuilt only after the other owners have all answered", async () => {
+Deno.test("refiller: a store is told to rewrite its damaged files only after all other owners of the damaged partitions have answered", async () => {
   const found = { damaged: [0, 1] };
   assertEquals((await resolved(found, { [A]: WELL, [B]: WELL })).told, []);
   assertEquals((await resolved(found, { [A]: WELL, [B]: WELL, [C]: WELL })).told, [["mend", {}]]);

@@ -51,7 +51,7 @@ function write(text: string | null, id: string, dot: { actor: string; counter: n
   return { context: [], value, crc32c: sum, requestId: id.repeat(16), wallMs: 1, dot };
 }
 
-Deno.test("tombstone collection: a node saves the number of a round before it starts the round, and never starts the same round twice", async () => {
+Deno.test("tombstone collection: collections are numbered; a node saves the number on disk before it starts one, and never reuses a number", async () => {
   const saved: Rounds[] = [];
   const one = collectionOf("sure", NO_ROUNDS, saved);
   const announcing = one.announce(4);
@@ -63,7 +63,7 @@ Deno.test("tombstone collection: a node saves the number of a round before it st
   assert(await one.close(5) && await one.seal(5));
 });
 
-Deno.test("tombstone collection: a round of collection that cannot be saved on the disk does not take effect", async () => {
+Deno.test("tombstone collection: a node does not start a collection if it cannot save the collection's number on disk", async () => {
   const save = () => Promise.reject(new Error("the disk is full"));
   const options = { node: IDS[0]!, known: NO_ROUNDS, trust: testTrust(), members: () => IDS, save } as const;
   const one = new Collection(options);
@@ -102,7 +102,7 @@ Deno.test("tombstone collection: a node adopts the number of a collection run th
   assertEquals(saved.length, writes, "known numbers are not saved again");
 });
 
-Deno.test("tombstone collection: a member that has missed a sealed round doubts its data", () => {
+Deno.test("tombstone collection: a member that missed a completed collection assumes that its disk was rolled back, and refuses incoming objects", () => {
   const afterReport = (sealed: number) => {
     let alarms = 0;
     const one = collectionOf("sure", { announced: 3, closed: 3, sealed: 2 });
@@ -170,7 +170,7 @@ Deno.test("replica store: both writes and anti-entropy refuse an object that was
   await stage.stop();
 });
 
-Deno.test("replica store: anti-entropy stores no object that is older than a completed tombstone collection", async () => {
+Deno.test("replica store: anti-entropy refuses an object that its sender read before the last completed tombstone collection", async () => {
   const stage = await storeStage({ others: OTHERS });
   for (const step of ["announce", "close", "seal"] as const) assert(await stage.collection[step](2));
   const merge = async (stamp: number) => {

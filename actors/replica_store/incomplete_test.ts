@@ -151,7 +151,7 @@ Deno.test("incomplete partitions: an owner that must fetch a partition for a rin
   assertEquals([state.size, state.awaited], [1, 0], "the change of the ring no longer waits for the copy");
 });
 
-Deno.test("incomplete partitions: the store is told when the last incomplete partition is complete", () => {
+Deno.test("incomplete partitions: after a data loss, `onComplete` is called only when the last lost partition has been fetched again", () => {
   let completions = 0;
   const isOwner = (partition: number) => partition !== 1;
   const state = incomplete(counting(), { isOwner, onComplete: () => void completions++ });

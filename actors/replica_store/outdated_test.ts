@@ -1,7 +1,7 @@
 import { assertEquals } from "../runtime/testing/assert.ts";
 import { OutdatedCopies } from "./outdated.ts";
 
-Deno.test("outdated copies: a change of the list of outdated copies takes effect at once, and is saved for the next start", async () => {
+Deno.test("the list of partitions whose local copy may be outdated: a change takes effect at once, and is saved for the next start", async () => {
   const saved: (readonly number[])[] = [];
   const outdated = new OutdatedCopies([1], (partitions) => Promise.resolve(void saved.push(partitions)));
   assertEquals([await outdated.add([]), saved], [true, []]);

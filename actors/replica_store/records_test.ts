@@ -33,7 +33,7 @@ Deno.test("records: an object that is invalid or fails its checksum raises an al
   assertEquals([records.decode(RECORD)?.siblings.length, records.alarms], [1, 0]);
 });
 
-Deno.test("records: after the store is closed, nothing is read", () => {
+Deno.test("records: after the replica store is closed, a read of a record returns `unavailable`", () => {
   const { records, read } = open(() => RECORD);
   assertEquals(read(), RECORD);
   records.isClosed = true;

@@ -84,7 +84,7 @@ Deno.test("tombstone remover: it returns hashes for tombstones, null for other k
   assertEquals(told, ["partition 0 is damaged"]);
 });
 
-Deno.test("tombstone remover: if it finds damage, it answers only after the damage has been recorded", async () => {
+Deno.test("tombstone remover: if a record is damaged, a request for its hash is answered only after the damage has been recorded", async () => {
   const { promise, resolve } = Promise.withResolvers<boolean>();
   const { remover } = await open({ a: GARBAGE }, { onDamaged: () => promise });
   let isTold = false;
@@ -165,7 +165,7 @@ Deno.test("tombstone remover: it removes nothing from a copy that may be incompl
   assertEquals(engine.get(0, encodeUtf8("a")), TOMBSTONE);
 });
 
-Deno.test("tombstone remover: a damaged record is removed only after its loss was recorded and the store has taken a new actor id", async () => {
+Deno.test("tombstone remover: a damaged record is removed only after its loss was recorded and the store has switched to a new id in version vectors", async () => {
   for (const isRemembered of [true, false]) {
     const onDamaged = () => Promise.resolve(isRemembered);
     const { remover, engine, told } = await open({ a: GARBAGE }, { onDamaged });
@@ -175,7 +175,7 @@ Deno.test("tombstone remover: a damaged record is removed only after its loss wa
   }
 });
 
-Deno.test("tombstone remover: if a key is written after its owners agreed to prune its history, only the history from before that write is removed", async () => {
+Deno.test("tombstone remover: if a key is written after its owners agreed to prune its version vector, only the entries from before that write are removed", async () => {
   const { remover, engine } = await open({ a: encodeObject(overwritten(17)) });
   const key = encodeUtf8("a");
   const { hashes, histories } = await remover.hashes(HERE, [key], true);
@@ -193,7 +193,7 @@ Deno.test("tombstone remover: if a key is written after its owners agreed to pru
   assertEquals(await remover.remove(asked), { removed: 0 });
 });
 
-Deno.test("tombstone remover: a large reply leaves out the histories of some keys, but contains the hash of every key", async () => {
+Deno.test("tombstone remover: a reply about many keys has the hash of every key, but omits the version metadata of some to limit its size", async () => {
   const { remover } = await open({ a: encodeObject(overwritten(65)) });
   const { hashes, histories } = await remover.hashes(HERE, Array(300).fill(encodeUtf8("a")), true);
   // Each history has 64 clock entries and 64 replaced writes.

@@ -107,7 +107,7 @@ Deno.test("replica store: when it drops a partition, it forgets the tombstones a
   await stage.stop();
 });
 
-Deno.test("replica store: a failed copy of its files causes no crash, even if no caller waits for the result", async () => {
+Deno.test("replica store: if copying the store's files for a backup fails, nothing crashes, even if no caller waits for the result", async () => {
   const stage = await storeStage(); // an engine in memory cannot be copied
   await stage.store.ask("copyStore", { directory: "d", onProgress: () => {} }, ASK);
   await stage.advance(0);

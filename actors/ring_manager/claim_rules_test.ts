@@ -108,7 +108,7 @@ Deno.test("placement: if two members own three partitions in a 2:1 split, no par
   }
 });
 
-Deno.test("placement: each copy that a member did not have before counts as a move", () => {
+Deno.test("placement: movesBetween() counts one move for each partition replica that a member gains", () => {
   const [a, b, c] = membersOf("x1 x1 x1") as [Member, Member, Member];
   const before = { members: [a, b], owners: [[0], [0, 1]] };
   assertEquals(movesBetween(before, { members: [b, c], owners: [[0, 1], [0, 1]] }).length, 3);

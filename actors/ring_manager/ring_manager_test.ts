@@ -141,7 +141,7 @@ Deno.test("ring manager: a member that may have forgotten a promise does not vot
   await stop();
 });
 
-Deno.test("ring manager: it refuses a join vote that blocks writes until its store has reported whether it holds data", async () => {
+Deno.test("ring manager: a member refuses to vote on a join until its replica store has reported whether it holds data", async () => {
   const { world, more, prepare, accept, pass, stop } = await begin();
   more.isCrashing = true;
   assertEquals((await prepare(1, true)).kind, "refused");
@@ -186,7 +186,7 @@ Deno.test("ring manager: a node with data can install a newer ring of its own cl
   await stop();
 });
 
-Deno.test("ring manager: if saving another cluster's ring fails, it refuses client writes until its old ring is saved again", async () => {
+Deno.test("ring manager: if a joining node cannot save the new cluster's ring, the node refuses client writes until its old ring is saved again", async () => {
   const { world, install, pass, epoch, stop } = await begin();
   world.isFull = true;
   const other = { ...RING, clusterId: "12".repeat(16), epoch: 7 };
@@ -259,7 +259,7 @@ Deno.test("ring manager: during a join vote, a member blocks writes, and asks fo
   await stop();
 });
 
-Deno.test("ring manager: a request with an outdated ballot does not block writes", async () => {
+Deno.test("ring manager: a vote on a join does not block client writes if the proposer's ballot is outdated", async () => {
   const { world, prepare, stop } = await begin();
   await prepare(5);
   assertEquals([(await prepare(3, true)).kind, world.isFenced], ["outbid", false]);

@@ -146,7 +146,7 @@ Deno.test("ring codec: decoding restores an encoded ring, and different rings ha
   }));
 });
 
-Deno.test("FAULTS 41, 56: a damaged ring is refused, and a forged one is accepted only if it is valid", () => {
+Deno.test("FAULTS 41, 56: a damaged encoded ring is refused; if its checksum was recomputed, it is refused or decodes to a valid ring", () => {
   fc.assert(fc.property(rings, fc.nat(), fc.integer({ min: 1, max: 255 }), (ring, where, mask) => {
     const bytes = encodeRing(ring);
     const at = where % bytes.length;

@@ -86,7 +86,7 @@ Deno.test("layouts: a field of a later protocol version is not sent to an older 
   );
 });
 
-Deno.test("layouts: a value is written as the first variant that fits it", () => {
+Deno.test("binary layouts: a value of a union type is encoded as the first variant that matches the value", () => {
   const layout = variants(struct({ object: rest }), struct({ object: constant(null) }));
   assertBytes(layout, { object: new Uint8Array(0) }, [0]);
   assertBytes(layout, { object: null }, [1]);
@@ -106,7 +106,7 @@ Deno.test("layouts: `sentence` cuts a text off at 1 KiB, but never in the middle
   assertEquals(read(sentence, written(sentence, "€".repeat(400))), "€".repeat(341));
 });
 
-Deno.test("layouts: a public type must have exactly the fields of its layout, or the code does not compile", () => {
+Deno.test("binary layouts: published<T>() compiles only if the type T and the layout have exactly the same fields", () => {
   assertBytes(published<{ a: number; b?: number }>()(struct({ a: u8, b: noneAs(u8, undefined, 0) })), {
     a: 1,
   }, [1, 0]);

@@ -120,7 +120,7 @@ Deno.test("import: a line that is not valid ends the import, which says how to g
   assertEquals([...rest.store.keys()], ["d"]);
 });
 
-Deno.test("import: values replace those of the cluster, and expired ones are left out", async () => {
+Deno.test("import: imported values overwrite a key's existing values, and expired values are skipped", async () => {
   const { environment } = fake(); // its clock shows 1000 ms
   const text = line("old", { value: "x", expiresMs: 999 }) +
     line("two", { value: "a" }, { value: "b", expiresMs: 5000 }, { value: "c", expiresMs: 1000 });

@@ -121,7 +121,7 @@ for (const code of ["quorum-unmet", "unavailable"] as const) {
     assertEquals(asked(nodes)[0], 4, "after a while it is tried again");
   });
 
-  Deno.test(`if two nodes answer ${code}, the call fails at once with this code`, async () => {
+  Deno.test(`if two nodes answer a call with the error ${code}, the client asks no third node and fails at once with that error`, async () => {
     const { simulation, nodes } = await cluster(5);
     for (const node of nodes) node.answers = { get: () => failed(code), put: () => failed(code) };
     const client = await clientOf(simulation, 1, 2, 3, 4, 5);

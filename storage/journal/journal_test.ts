@@ -120,7 +120,7 @@ Deno.test("journal: sync() fails with `closed` after the journal was closed", as
   assertEquals((await assertRejects(() => journal.sync(), EngineError)).code, "closed");
 });
 
-Deno.test("journal: after close(), a zeroed record counts as corrupt, even with the policy `never`", async () => {
+Deno.test("journal: after a clean close, a zeroed last record counts as corrupt, even with the sync policy `never`", async () => {
   const world = simulatedWorld(1);
   const { journal } = await open(world, "never");
   await world.settle(journal.append(1, [payloadOf(1)]));
@@ -188,7 +188,7 @@ Deno.test("journal: records that are appended during a sync are written together
   await world.settle(journal.close());
 });
 
-Deno.test("journal: with the policies `never` and `intervalMs`, appends do not wait for the sync", async () => {
+Deno.test("journal: with the sync policies `never` and `intervalMs`, an append is acknowledged without waiting for fsync", async () => {
   for (const sync of ["never", { intervalMs: 50 }] as const) {
     const world = simulatedWorld(1);
     const { journal } = await open(world, sync);
@@ -664,7 +664,7 @@ async function unclean(): Promise<SimulatedWorld> {
   return world;
 }
 
-Deno.test("journal: opening fails if the disk loses a part of a segment that is being copied", async () => {
+Deno.test("journal: recovery after a power cut copies a segment; if the disk drops a write to the copy, opening fails and no record is lost", async () => {
   // The last record is so long that the copy writes the end record with a call of its own.
   const { world } = await powerCut(new Uint8Array(BY_REFERENCE_BYTES).fill(1));
   const { disk } = world.place();

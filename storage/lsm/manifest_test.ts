@@ -225,7 +225,7 @@ Deno.test("manifest: if the removal of old edits cannot be made durable, new edi
   await assertRejects(() => addTables(world, manifest, 1), EngineError);
 });
 
-Deno.test("manifest: if it cannot be created, its lock is free as soon as the caller gets the error", async () => {
+Deno.test("manifest: if creating a manifest fails, the lock file is released before the caller gets the error", async () => {
   for (const code of ["io", "no-space"] as const) {
     const world = simulatedWorld(1);
     world.disk.beforeEach = (operation, path) => {

@@ -44,7 +44,7 @@ Deno.test("campaign flip: prints a table of how flipped bits were detected, and 
   assertEquals(code, 0);
 });
 
-Deno.test("the command `campaign stories` prints how many random tests passed, or a minimal sequence of steps that fails", async () => {
+Deno.test("the command `campaign stories` runs random tests of a storage engine, and prints how many passed or a minimal failing sequence of steps", async () => {
   const { code, out } = await run("stories --engine memory --stories 5");
   assertMatch(out, /^memory: 5 stories from seed 1 ended well\nall is well, in /);
   assertEquals(code, 0);

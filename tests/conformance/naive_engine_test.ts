@@ -72,7 +72,7 @@ for (
   });
 }
 
-Deno.test("planted bug is caught: the workload of the crash test never writes one kind of file", async () => {
+Deno.test("planted bug is caught: an engine's crash test fails if its workload never writes one of the engine's declared file types", async () => {
   const subject = { ...naiveEngine("none"), files: { table: /\.sst$/ } };
   const error = await assertRejects(() => FAULTS[EVERY_CHANGE]!(subject, simulatedWorld));
   assertMatch(error.message, /none was before a write to a table file/);

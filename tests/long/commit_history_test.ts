@@ -320,7 +320,7 @@ const BUGS: Record<string, Core> = {
   },
 };
 
-Deno.test("vote on the ring: random histories reveal all planted bugs", () => {
+Deno.test("vote on the ring: each bug planted in the voting protocol is found within 3,000 random runs", () => {
   for (const [name, core] of Object.entries(BUGS)) {
     let caught: string | null = null;
     for (let seed = 0; seed < 3000 && caught === null; seed++) {

@@ -226,7 +226,7 @@ Deno.test("FAULTS 9: keys and values with any bytes are the same through HTTP an
   assertEquals(JSON.parse(text).store.engine.keys, 4);
 });
 
-Deno.test("FAULTS 10: an empty key, and keys and values over the limit, are refused with the messages of the native port", async () => {
+Deno.test("FAULTS 10: HTTP refuses an empty key and oversized keys and values, with the same error messages as denamo's own protocol", async () => {
   await using http = await HttpNode.start();
   await using client = await Client.connect(http.node.address);
   const value = new Uint8Array(LIMITS.valueBytes);
@@ -287,7 +287,7 @@ Deno.test("FAULTS 15: if a client disconnects before it has sent a whole HTTP re
   assertEquals([http.paths.length, http.bodies.length], [3, 1]);
 });
 
-Deno.test("FAULTS 17: a request that hides a second one is answered with 400, and the second one is not read", async () => {
+Deno.test("FAULTS 17: HTTP request smuggling: a request with an ambiguous body length gets 400, and the smuggled request is not read", async () => {
   using http = await openPort();
   const hidden = "GET /hidden HTTP/1.1\r\nHost: a\r\n\r\n";
   for (
@@ -363,7 +363,7 @@ Deno.test("HTTP: HEAD has the headers of GET and no body, also on a connection t
   assertMatch(get, /^content-length: 4\r$.*\r\n\r\nfour$/ms);
 });
 
-Deno.test("HTTP: after a crash of its actor, the port answers again", async () => {
+Deno.test("HTTP: after the HTTP server's actor crashes, it is restarted and answers requests again", async () => {
   await using http = await HttpNode.start();
   for (let crashes = 1; crashes <= 2; crashes++) {
     const events = await fetch(`${http.url}/v1/events`, { signal: AbortSignal.timeout(30_000) });

@@ -150,7 +150,7 @@ Deno.test("if the port is in use, the start fails with an error that names the p
   assert(!ended.err.includes("founds a new cluster"), ended.err);
 });
 
-Deno.test("if a start fails after it has founded a cluster, it still warns of the new cluster", async () => {
+Deno.test("if a node creates a new cluster and then fails to start, its output still says that a cluster was created", async () => {
   using scratch = new Scratch();
   using taken = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   const ended = await server(`${scratch.path}/data`, "--http-port", String(taken.addr.port));

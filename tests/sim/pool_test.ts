@@ -59,7 +59,7 @@ for (const signal of STOPS) {
   });
 }
 
-Deno.test("if a signal ends a worker process, another process repeats the history, and no failure is reported", async () => {
+Deno.test("if a signal ends a worker process, another process runs the same simulation again, and no failure is reported", async () => {
   const mark = Deno.makeTempFileSync();
   try {
     const worker = new URL("./worker.ts", import.meta.url).href;

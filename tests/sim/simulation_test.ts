@@ -26,7 +26,7 @@ Deno.test("without faults, every call succeeds, and the same seed gives the same
 
 // Together, the plans of these seeds contain almost all kinds of faults, joins, and counters, items and strings.
 for (const seed of [1, 20, 60]) {
-  Deno.test(`seed ${seed}: the history is the same in another process, with debug logs`, async () => {
+  Deno.test(`seed ${seed}: the simulation gives the same events when it is repeated in another process with debug logging on`, async () => {
     const { traceHash } = await simulate(planOf(seed));
     const { stdout, stderr } = await new Deno.Command(Deno.execPath(), {
       args: ["task", "sim", "--seed", String(seed), "--no-shrink", "--log", "debug"],

@@ -43,7 +43,7 @@ Deno.test("fair reads: socket writes also count as load on the event loop", asyn
   assertEquals(await turn(1), 0);
 });
 
-Deno.test("fair reads: no connection is held back while only a few are open", () => {
+Deno.test("fair reads: socket reads are never delayed while only a few connections are open", () => {
   const { rounds } = crowded();
   rounds.connections = FULL_TURN - 1;
   assertEquals(rounds.onRead(), null);

@@ -43,7 +43,7 @@ Deno.test("when a value expires, its siblings must stay, and the values that it 
   verdict(["a replaced value is a sibling"], story(["old", "other"]));
 });
 
-Deno.test("the value of an update must expire when the last of the values that it replaced would have expired", () => {
+Deno.test("the checkers expect a value written by update() to inherit the latest expiry time of the siblings that it overwrites", () => {
   const story = (longMs: number | undefined, last: readonly string[]) => (k: Story) => {
     k.put("a", TTL);
     k.put("b", { atMs: [0, 10], ...(longMs !== undefined && { ttlMs: longMs }) });

@@ -267,7 +267,7 @@ Deno.test("the checkers judge each key only by the calls for this key", () => {
   });
 });
 
-Deno.test("the checkers refuse a history in which two writes have the same value", () => {
+Deno.test("the checkers need unique values, and throw an error if two recorded writes have the same value", () => {
   const story = new Story();
   story.put("a");
   story.put("a");

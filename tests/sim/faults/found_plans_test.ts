@@ -96,7 +96,7 @@ for (const seed of [9403036, 9405137, 9406265]) {
   });
 }
 
-Deno.test("a joining node that has missed a round of collection keeps its vote (seed 9501037)", async () => {
+Deno.test("a joining node that has missed a tombstone collection may still vote on ring changes (seed 9501037)", async () => {
   const report = await simulate(planOf(9501037));
   assertEquals(report.violations.length, 0, explainRun(report));
 });

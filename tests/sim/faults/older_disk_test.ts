@@ -156,7 +156,7 @@ Deno.test("FAULTS 50: a node with an older copy of its disk is not mistaken for 
   }));
 
 for (let seed = 1; seed <= 2; seed++) {
-  Deno.test(`FAULTS 50: a node with an older copy of its disk can refute a suspicion (seed 255713644; run ${seed})`, () =>
+  Deno.test(`FAULTS 50: a node whose disk was rolled back can still refute the gossip that it has failed (seed 255713644; run ${seed})`, () =>
     onStage({ nodes: 3, seed }, async (stage) => {
       const { cluster, world, sleep, until } = stage;
       const startWith = async (met: number, other: number) => {

@@ -386,7 +386,7 @@ Deno.test("a node makes one backup at a time, and reports how each one ended", (
     assertEquals(error.code, "bad-request");
   }));
 
-Deno.test("after a restart, a node does not report a later backup as the outcome of an interrupted one", () =>
+Deno.test("if a restart interrupts a backup, asking for that backup's progress fails, and does not return the result of a later backup", () =>
   onStage({ nodes: 3 }, async (stage) => {
     const { cluster } = stage;
     const client = await cluster.connect({ to: [0] });
@@ -444,7 +444,7 @@ async function loseRecord(stage: Stage, engine: Engine): Promise<void> {
   assertEquals(await answerOf(stage, await stage.cluster.connect({ to: [2] }), 2, "k"), "unreadable");
 }
 
-Deno.test("a backup is complete if the node only takes writes during it", async () => {
+Deno.test("a node restored from a backup treats its data as complete if only client writes happened during the backup", async () => {
   const isComplete = await isRestoredComplete(async ({ cluster }, _engine, copy) => {
     await (await cluster.connect({ to: [0] })).put("other", "v", { w: 3 });
     await copy();
@@ -453,8 +453,8 @@ Deno.test("a backup is complete if the node only takes writes during it", async 
 });
 
 for (const isRefilled of [false, true]) {
-  const refill = isRefilled ? ", even if the node refills it before the backup ends" : "";
-  Deno.test(`a backup is incomplete if the store loses a record during it${refill}`, async () => {
+  const refill = isRefilled ? ", even if the record was fetched again before the backup ended" : "";
+  Deno.test(`a node restored from a backup treats its data as incomplete if its store lost a record during the backup${refill}`, async () => {
     const isComplete = await isRestoredComplete(async (stage, engine, copy) => {
       await loseRecord(stage, engine);
       await copy();
@@ -467,7 +467,7 @@ for (const isRefilled of [false, true]) {
   });
 }
 
-Deno.test("a backup is incomplete if the node gives partitions to a new member during it", async () => {
+Deno.test("a node restored from a backup treats its data as incomplete if it handed partitions to a new member during the backup", async () => {
   const isComplete = await isRestoredComplete(async ({ cluster, until }, engine, copy) => {
     const client = await cluster.connect({ to: [0] });
     await Promise.all(Array.from({ length: 100 }, (_, n) => client.put(`k${n}`, "v", { w: 3 })));

@@ -270,7 +270,7 @@ Deno.test("if a key is overwritten during a tombstone collection and one owner m
   assertEquals(await afterMissedWrite(), ["new"]);
 });
 
-Deno.test("planted bug is caught: a collection also removes the history of a write made meanwhile, so the overwritten value comes back", async () => {
+Deno.test("planted bug is caught: tombstone collection also prunes the version metadata of a concurrent write, so an overwritten value comes back", async () => {
   assertEquals(await afterMissedWrite({ withoutOldHistory: (object) => withoutHistory(object)! }), [
     "new",
     "old",

@@ -249,7 +249,7 @@ async function lostWith(cores: NodeCores, seed: number): Promise<number> {
 }
 
 for (const [what, cores] of Object.entries(PLANTED)) {
-  Deno.test(`planted bug: ${what}: acknowledged writes are lost`, async () => {
+  Deno.test(`a planted bug in moving partitions loses acknowledged writes, and the test detects the loss: ${what}`, async () => {
     let lost = 0;
     for (let seed = 1; seed <= 5 && lost === 0; seed++) lost = await lostWith(cores, seed);
     assert(lost > 0, "no write was lost");

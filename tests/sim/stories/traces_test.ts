@@ -136,7 +136,7 @@ Deno.test("traces: a Redis INCR is one trace with its read and its write", () =>
     assertEquals(attributeOf(spans, "increment", "denamo.origin"), ["redis_port"]);
   }));
 
-Deno.test("traces: if a write reads first, the answers to the read and to the write are listed apart", () =>
+Deno.test("traces: the span of a `set`, which reads before it writes, lists the replicas' answers to the read and to the write separately", () =>
   withTraces(3, async (cluster, spans) => {
     await using client = await cluster.connect({ to: [0] });
     await client.set("k", "v");

@@ -19,7 +19,7 @@ Deno.test("a node that was cut off at its start serves as soon as it connects, e
   }));
 
 for (const command of ["replace", "forceRemove"] as const) {
-  Deno.test(`${command} of a dead member finishes although a moved directory waits for its confirmation`, () =>
+  Deno.test(`the command ${command} removes a dead member, although a node whose data directory was moved is waiting to reach that member`, () =>
     onStage({ nodes: 5 }, async (stage) => {
       const { cluster, sleep, until, world } = stage;
       const client = await cluster.connect({ to: [0] });
@@ -42,7 +42,7 @@ for (const command of ["replace", "forceRemove"] as const) {
     }));
 }
 
-Deno.test("an intact store restarts although the node's journal refuses writes", () =>
+Deno.test("a crashed replica store with undamaged data restarts and serves reads, even if the node's metadata journal cannot be written", () =>
   onStage({ nodes: 3 }, async ({ cluster, sleep, world }) => {
     const client = await cluster.connect({ to: [0] });
     await client.put("k", "v", { w: 3 });

@@ -168,7 +168,7 @@ function userOf(found: GetResult): string | undefined {
   return found.texts().includes(ENDED) ? undefined : found.text();
 }
 
-Deno.test("a concurrent renewal can revive a login session that was deleted, but not a session that was marked as ended", () =>
+Deno.test("login sessions stored as keys: a concurrent renewal can undo a logout that deletes the key, but not a logout that writes an end marker", () =>
   onStage({ nodes: 3, seed: 7 }, async ({ cluster, sleep }) => {
     const [ann, bob, eve] = await Promise.all([0, 1, 2].map((index) => cluster.connect({ to: [index] })));
     const [anns, bobs, eves] = [new Sessions(ann!), new Sessions(bob!), new Sessions(eve!)];
