@@ -226,7 +226,7 @@ const MEMBERS = ["1", "2"].map((digit) => ({ id: digit.repeat(32), address: `127
 const CHANGED = { ok: true, epoch: 7, partitions: 12 };
 const OK = `{"message":"Ok","epoch":7,"partitions":12}\n`;
 
-Deno.test("leave, cancel and force-remove send their request, and --wait waits for the end", async () => {
+Deno.test("leave, cancel and force-remove send their request, and --wait waits until no partitions are moving", async () => {
   const left = await denamo("leave -p 3002", { admin: { leave: CHANGED } });
   assertEquals([left.code, left.stdout, left.asked], [0, OK, [["leave", {}]]]);
   const waited = await denamo("cancel --wait", { admin: { cancel: CHANGED, status: { moves: null } } });
@@ -286,7 +286,7 @@ Deno.test("replace: it asks a known member for the old member's id, and sends th
   }
 });
 
-Deno.test("--plan shows what would move, and changes nothing", async () => {
+Deno.test("join-cluster --plan shows which partitions would move, and changes nothing", async () => {
   const moves = [{ partition: 0, from: "1".repeat(32), to: "4".repeat(32) }];
   const preview = {
     ...{ ok: true, epoch: 3, members: 4, moves, bytes: 2_000_000, estimateMs: 95 },
@@ -401,7 +401,7 @@ Deno.test("server: without configuration it starts a single node, and a signal s
   }
 });
 
-Deno.test("server: if a signal ends a start that has founded a cluster, it still warns", async () => {
+Deno.test("server: if a signal interrupts the start after the node has founded a new cluster, the warning about the new cluster is still printed", async () => {
   for (const hasFounded of [false, true]) {
     const nodes: Record<string, "runs"> = {};
     const world = new World({ environment: machine(nodes) });

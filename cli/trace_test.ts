@@ -41,7 +41,7 @@ Deno.test("trace view: if clock skew places a span outside its parent span, the 
   ]);
 });
 
-Deno.test("trace view: long attributes, errors and steps that outlast the request do not widen it", () => {
+Deno.test("trace view: lines stay within 90 columns, even with long attributes, long errors, or steps that outlast the request", () => {
   const answers = [1, 2, 3, 4, 5].map((n) => `127.0.0.1:300${n} ok`);
   const text = waterfall(paint(true), [
     {

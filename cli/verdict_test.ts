@@ -37,7 +37,7 @@ Deno.test("verdict: every command that is suggested for a problem is a valid com
   }
 });
 
-Deno.test("verdict: it shows the problem, its duration and the commands that fix it, and repeats no command", () => {
+Deno.test("health verdict: it shows the problem, its duration and the commands that fix it, and repeats no command", () => {
   const lines = showVerdict(FAILING, paint(false)).split("\n");
   assertEquals(lines[0], "● failing  no key can be read or written: too few replicas can serve, for 1 min");
   assertMatch(

@@ -34,7 +34,7 @@ export const ANCESTORS: readonly (readonly [bug: string, test: string, path: str
   ],
   [
     "A merge drops a tombstone while an older file holds the value (bitcask #82)",
-    "planted bug is caught: cleaning drops the record of a removal while an older segment holds the removed value",
+    "planted bug is caught: compaction drops the record of a removal while an older segment holds the removed value",
     "tests/long/bitcask_faults_test.ts",
   ],
   [

@@ -12,7 +12,7 @@ Deno.test("every fault has a test, and FAULTS.md has one line for each fault", (
   assertEquals(numbers, [...new Set(rows.map(({ fault }) => fault))]);
 });
 
-Deno.test("planted bug is caught: a fault has no test", () => {
+Deno.test("planted bug is caught: a fault that FAULTS.md lists has no test", () => {
   const without = allRows().filter(({ fault }) => fault !== 61);
   assertEquals(untested(without), [61]);
   assertMatch(listed(without), /^fault 1\n {2}FAULTS 1: .*\n {4}net\/[^]*\nfault 61 has no test\n$/);

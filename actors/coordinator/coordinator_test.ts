@@ -404,7 +404,7 @@ Deno.test("coordinator: if replicas have a newer ring, requests wait for that ri
   await system.stop();
 });
 
-Deno.test("coordinator: a trace shows a restart under a newer ring, and a client's retry", async () => {
+Deno.test("coordinator: a request's trace shows if the request started again because the ring changed, or if it is a client's retry", async () => {
   const spans: Span[] = [];
   const { ref, get, put, read, describe, clock, system, tracer } = await begin();
   tracer.onSpan = (span) => spans.push(span);

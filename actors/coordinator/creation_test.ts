@@ -24,7 +24,7 @@ function next(
   return nextCoordinator(write as unknown as NewWrite);
 }
 
-Deno.test("next coordinator: a node that does not own the key is chosen only after every healthy owner has been tried", () => {
+Deno.test("choosing a write's coordinator: a node that does not own the key is chosen only after every healthy owner has been tried", () => {
   assertEquals(next({}), IDS[0]);
   assertEquals(next({ tried: [IDS[0]!] }), IDS[4]);
   assertEquals(next({ tried: [IDS[0]!], standIns: [] }), IDS[1]);
@@ -32,7 +32,7 @@ Deno.test("next coordinator: a node that does not own the key is chosen only aft
   assertEquals(next({ forwarded: true, asStandIn: true }), IDS[5]);
 });
 
-Deno.test("next coordinator: an owner coordinates a write itself, and no node is tried twice", () => {
+Deno.test("choosing a write's coordinator: a node that owns the key chooses itself, and no node is tried twice", () => {
   assertEquals(next({ self: IDS[1]! }), IDS[1]);
   assertEquals(next({ self: IDS[1]!, tried: [IDS[1]!] }), IDS[0]);
   const standIn = { forwarded: true, asStandIn: true };

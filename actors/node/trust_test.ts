@@ -27,7 +27,7 @@ function read(record: readonly Fact[]): SavedTrust {
   return savedTrust({ get: (name) => facts.get(name) ?? null });
 }
 
-Deno.test("trust: a node serves data only after a handshake and after gossip, unless it is alone", () => {
+Deno.test("trust in the data directory: a node serves data only after a handshake and gossip with other members, unless it is the only member", () => {
   const started = atStart(FULL_TRUST, FOUND);
   const histories = [[], [accepted("a")], [COMPARED], [COMPARED, accepted("b")]];
   assertEquals(histories.map((events) => trustAfter(started, ...events).isConfirmed), [
@@ -51,7 +51,7 @@ Deno.test("trust: a node serves data only after a handshake and after gossip, un
   );
 });
 
-Deno.test("trust: a moved directory needs all members, and votes only when the journal has saved their answer", () => {
+Deno.test("trust in the data directory: after the directory is moved, the node serves once all members accept it, and votes on rings once this is saved", () => {
   const moved = after(atStart(FULL_TRUST, { ...FOUND, isCopy: true }), COMPARED);
   const claims = (...events: TrustEvent[]) => {
     const { isConfirmed, mayVote } = trustAfter(moved, ...events);
@@ -62,7 +62,7 @@ Deno.test("trust: a moved directory needs all members, and votes only when the j
   assertEquals(claims(accepted("a"), accepted("b"), { kind: "settled" }), [true, true]);
 });
 
-Deno.test("trust: an older copy claims nothing, and gets each claim back by its own event", () => {
+Deno.test("trust in the data directory: a node on an outdated copy stops voting, serving and accepting data, and regains each ability separately", () => {
   const nothing = {
     mayVote: false,
     missing: "any",
@@ -85,12 +85,12 @@ Deno.test("trust: an older copy claims nothing, and gets each claim back by its 
   }
 });
 
-Deno.test("trust: good news from a store that has not yet heard of the older copy is ignored", () => {
+Deno.test("trust in the data directory: if the directory is an outdated copy, the store's reports of repairs are ignored until it has checked all partitions", () => {
   const older = after(CONFIRMED, { kind: "forgotStart" });
   assertEquals(trustAfter(older, { kind: "refilled" }, { kind: "outdated", partitions: [] }), trustOf(older));
 });
 
-Deno.test("trust: a joining node that has missed a round keeps its vote, but not if it has forgotten a start", () => {
+Deno.test("trust in the data directory: a joining node may vote on rings after it missed a tombstone collection, but not if its journal lacks one of its starts", () => {
   const joining = after(CONFIRMED, {
     kind: "ring",
     others: ["a"],
@@ -102,7 +102,7 @@ Deno.test("trust: a joining node that has missed a round keeps its vote, but not
   assert(!trustAfter(joining, { kind: "forgotStart" }, { kind: "missedRound" }).mayVote);
 });
 
-Deno.test("trust: a node without the rounds of its cluster accepts objects, unless it may have lost the rounds", () => {
+Deno.test("trust in the data directory: a node that does not know the latest tombstone collection accepts data if it is new, but not if it may have forgotten", () => {
   const claims = (known: Evidence) => {
     const { knowsCollected, mayTake } = trustAfter(known, accepted("a"), COMPARED);
     return [knowsCollected, mayTake];
@@ -120,7 +120,7 @@ Deno.test("trust: a node without the rounds of its cluster accepts objects, unle
   );
 });
 
-Deno.test("trust: the record in the journal is read as it was written", () => {
+Deno.test("trust in the data directory: the state that is saved in the node's journal is read back unchanged", () => {
   const saved = fc.record<SavedTrust>({
     remembersVotes: fc.boolean(),
     missing: fc.constantFrom("nothing", "last", "any"),
@@ -130,7 +130,7 @@ Deno.test("trust: the record in the journal is read as it was written", () => {
   fc.assert(fc.property(saved, (trust) => assertEquals(read(trustRecord(trust)), { ...trust })));
 });
 
-Deno.test("trust: the record has the bytes of FORMAT.md, and unknown bytes mean no trust", () => {
+Deno.test("trust in the data directory: the saved state has the bytes given in FORMAT.md, and unknown bytes mean that the node may have forgotten anything", () => {
   const names = ["abstains", "not-whole", "unsure", "suspects"];
   const filled = (...bytes: number[]) => names.map((name): Fact => [name, Uint8Array.from(bytes)]);
   assertEquals([trustRecord(FULL_TRUST), trustRecord(NO_TRUST)], [filled(), filled(1)]);
@@ -138,7 +138,7 @@ Deno.test("trust: the record has the bytes of FORMAT.md, and unknown bytes mean 
   assertEquals(read(filled(2)), { ...NO_TRUST, missing: "last", rounds: "new" });
 });
 
-Deno.test("trust keeper: it saves the whole trust in one record, and only when the trust has changed", async () => {
+Deno.test("trust in the data directory: the whole state is saved in one journal record, and only when it has changed", async () => {
   const records: (readonly Fact[])[] = [];
   const trust = testTrust({ remembersVotes: false }, (record) => Promise.resolve(void records.push(record)));
   for (const event of [{ kind: "lostWrites" }, { kind: "lostWrites" }, COMPARED, accepted("b")] as const) {
@@ -147,7 +147,7 @@ Deno.test("trust keeper: it saves the whole trust in one record, and only when t
   assertEquals(records.map(read), [{ ...FULL_TRUST, remembersVotes: false, missing: "any" }]);
 });
 
-Deno.test("trust keeper: after a failed save, the next event saves the trust and the values that it relies on", async () => {
+Deno.test("trust in the data directory: if saving the state fails, the next event saves it, together with the other unsaved journal entries", async () => {
   const records: (readonly Fact[])[] = [];
   let isFull = true;
   const trust = testTrust(
@@ -164,7 +164,7 @@ Deno.test("trust keeper: after a failed save, the next event saves the trust and
   assertEquals(records, [[rounds, ...trustRecord(NO_TRUST)], trustRecord({ ...NO_TRUST, rounds: "sure" })]);
 });
 
-Deno.test("trust keeper: if it cannot save that a moved directory is the newest copy, it tries again", async () => {
+Deno.test("trust in the data directory: if the node cannot save that all members have accepted its moved directory, it tries again", async () => {
   let tries = 0;
   const settle = () => ++tries === 1 ? Promise.reject(new Error("full")) : Promise.resolve();
   const trust = new TrustKeeper({ ...CONFIRMED, isCopy: true, acceptedBy: [] }, {
@@ -179,7 +179,7 @@ Deno.test("trust keeper: if it cannot save that a moved directory is the newest 
   assertEquals(states, [[0, false], [1, false], [2, true], [2, true]]);
 });
 
-Deno.test("trust: if a store is damaged or was replaced, its data counts as incomplete or outdated", () => {
+Deno.test("trust in the data directory: if a store is damaged or was replaced, its data counts as incomplete or outdated", () => {
   const damage = (kind: Damage["kind"]): Damage => ({ kind, path: "", offset: 0, detail: "" });
   const store = { damage: [], partitions: [1, 2, 3], hadStore: true, isTheSame: true };
   const trustIn = (

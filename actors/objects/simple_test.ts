@@ -44,7 +44,7 @@ const histories = fc.array(
   return objects.filter((object) => object !== null);
 });
 
-Deno.test("simple objects: an object is simple if it has a short history, and a single value that does not expire", () => {
+Deno.test("isSimple() is true only for an object with a single value that does not expire, and little metadata about earlier writes", () => {
   let simple = 0;
   fc.assert(fc.property(histories, (objects) => {
     for (const object of objects) {
@@ -60,7 +60,7 @@ Deno.test("simple objects: an object is simple if it has a short history, and a 
   assert(simple > 100);
 });
 
-Deno.test("simple objects: if one object replaces another one, merging the two gives exactly the newer object", () => {
+Deno.test("if replaces(newer, older) is true, merging the two objects gives exactly the newer object", () => {
   let replaced = 0;
   fc.assert(
     fc.property(histories, (objects) => {
@@ -80,7 +80,7 @@ Deno.test("simple objects: if one object replaces another one, merging the two g
   assert(replaced > 100);
 });
 
-Deno.test("simple objects: damaged bytes that cannot be decoded never count as a simple object", () => {
+Deno.test("isSimple(), which validates an object without decoding it, never accepts damaged bytes that cannot be decoded", () => {
   const damage = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { minLength: 1, maxLength: 2 });
   fc.assert(
     fc.property(histories, damage, fc.nat(200), (objects, changes, kept) => {
@@ -114,7 +114,7 @@ function write(local: StoredObject | null, counter: number): StoredObject {
   return outcome.object;
 }
 
-Deno.test("simple objects: replaces() is false if the older object lists an overwritten write that the newer object does not list", () => {
+Deno.test("replaces(newer, older) is false if the older object lists an overwritten write that the newer object does not list", () => {
   const older = write(write(null, 1), 2);
   const newer = encodeObject(write(older, 3));
   const replaced = withWrites(NONE, [{ requestId: "ee".repeat(16), wallMs: 1 }]);
@@ -124,7 +124,7 @@ Deno.test("simple objects: replaces() is false if the older object lists an over
   ]);
 });
 
-Deno.test("simple objects: replaces() is false if the older object has a damaged version, count, flag or length", () => {
+Deno.test("replaces(newer, older) is false if the older object has a damaged format version, count, flag or length", () => {
   const stored = write(null, 1);
   const [older, newer] = [encodeObject(stored), encodeObject(write(stored, 2))];
   assert(replaces(newer, older));

@@ -140,7 +140,7 @@ Deno.test("anti-entropy: owners exchange data only in partitions whose digests d
   await stop();
 });
 
-Deno.test("anti-entropy: if an exchange fails or an owner does not answer, the partition is not known to be complete", async () => {
+Deno.test("anti-entropy: if an exchange fails or an owner does not answer, the partition does not count as synchronised", async () => {
   const { world, round, status, whole, lines, stop } = await begin();
   world.differing = [1];
   world.isBroken = true;
@@ -186,7 +186,7 @@ Deno.test("anti-entropy: a partition's time of last sync advances only when the 
   await stop();
 });
 
-Deno.test("anti-entropy: each request covers a limited number of partitions, and waits until the budget allows it", async () => {
+Deno.test("anti-entropy: each request covers a limited number of partitions, and waits for the rate limit of background work", async () => {
   const partitions = 2 * TREE_ITEMS;
   const many = { ...PAIRS, partitions, owners: Array.from({ length: partitions }, () => [0, 1]) };
   const { world, round, whole, stop } = await begin(many);

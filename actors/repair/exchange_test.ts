@@ -300,7 +300,7 @@ Deno.test("anti-entropy: a full fetch of a partition also works with an older re
   assertEquals(await contents(mine), await contents(theirs));
 });
 
-Deno.test("anti-entropy: fetched objects are not sent back, and all transferred bytes are charged to the budget", async () => {
+Deno.test("anti-entropy: fetched objects are not sent back, and all transferred bytes count towards the rate limit of background work", async () => {
   const [mine, theirs] = await sidesOf([{ key: 1, at: "theirs", n: 0 }, { key: 2, at: "theirs", n: 0 }]);
   const { keys } = await theirs.ask("treeKeys", { partition: P, epoch: 1, after: null, upTo: null });
   const listed = keys.reduce((sum, { key, hash }) => sum + key.length + hash.length, 0);
@@ -326,7 +326,7 @@ function sizeOf(part: unknown): number {
   return Object.values(part).reduce((sum: number, one) => sum + sizeOf(one), 0);
 }
 
-Deno.test("anti-entropy: before it requests more hashes, it charges the transferred bytes to the budget and waits for the budget", async () => {
+Deno.test("anti-entropy: before it requests more hashes, it waits until the rate limit of background work covers the bytes already transferred", async () => {
   const held = Array.from({ length: 200 }, (_, key) => ({ key, at: ["mine", "theirs"][key % 2]!, n: 0 }));
   const common = Array.from({ length: 200 }, (_, key) => ({ key: 1_000 + key, at: "both", n: 0 }));
   const [mine, theirs] = await sidesOf([...held, ...common]);

@@ -192,7 +192,7 @@ Deno.test("refiller: a lost partition counts as restored only after a fetch from
   await stop();
 });
 
-Deno.test("refiller: it checks the store once a second, even if it gets several requests", async () => {
+Deno.test("refiller: it checks the store for lost partitions once a second, even if it is told to check several times", async () => {
   const { looks, tell, pass, stop } = await begin({});
   for (let time = 0; time < 3; time++) tell();
   await pass(10_000);
@@ -200,7 +200,7 @@ Deno.test("refiller: it checks the store once a second, even if it gets several 
   await stop();
 });
 
-Deno.test("refiller: a request that arrives while it is busy is handled right afterwards", async () => {
+Deno.test("refiller: if it is told to check for lost partitions while it is busy, it checks right afterwards", async () => {
   const { looks, tell, pass, stop } = await begin({ lost: [0], silent: [B] });
   await pass(1_000);
   tell();

@@ -9,7 +9,7 @@ const RECORD = objectOf("v");
 const HELD = [1, 2, 3].map((partition) => ({ partition, key: KEY, record: RECORD }));
 const NOT_DROPPED = "a partition could not be dropped yet";
 
-Deno.test("partitions: when the store drops several partitions, it takes only one new actor id for version vectors", async () => {
+Deno.test("partitions: after a store drops partitions, it uses a new id in version vectors, and keeps that id while it drops no more", async () => {
   let isMoved = false;
   const mayDrop = (_ring: unknown, partition: number) => isMoved && partition !== 3;
   const { store, stop } = await storeStage({ held: HELD, core: { mayDrop } });
@@ -49,7 +49,7 @@ Deno.test("partitions: a partition is not dropped twice at the same time, and a 
   await stage.stop();
 });
 
-Deno.test("partitions: a drop that fails because the store was closed is not reported", async () => {
+Deno.test("partitions: no error is logged if dropping a partition fails because the store was closed", async () => {
   const { promise, reject } = Promise.withResolvers<void>();
   const core = { mayDrop: () => true };
   const stage = await storeStage({ held: HELD, core, engine: { dropPartition: () => promise } });

@@ -269,7 +269,7 @@ Deno.test("ring change: a change does not wait for a member that is lost during 
   assert(plan(now, { kind: "force-remove", id: id(2) }).ok);
 });
 
-Deno.test("ring change: if a joining member is given up halfway, the remaining owners copy the partitions that were still moving to it", () => {
+Deno.test("ring change: if a joining member is marked as lost halfway, the remaining owners copy the partitions that were still moving to it", () => {
   const two = plan(first, { kind: "join", member: member(2) });
   assert(two.ok);
   const three = plan(finish(two.begun), { kind: "join", member: member(3) });

@@ -125,7 +125,7 @@ Deno.test("ring proposal: a higher ballot or a newer ring ends it in either phas
   }
 });
 
-Deno.test("ring proposal: a departure needs promises of most of the remaining members (simulator seed 986000228)", () => {
+Deno.test("ring proposal: for a member to leave, a majority of the remaining members must give a Paxos promise (simulator seed 986000228)", () => {
   const leave = { kind: "leave", id: id(3) } as const;
   for (const next of [begun(RING, leave), following(RING, leave)]) {
     const proposal = proposalOf({ next });

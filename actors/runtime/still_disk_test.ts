@@ -91,7 +91,7 @@ function isFile(disk: Disk, path: string): boolean {
   return outcome(disk, { kind: "make", path }) === "exists";
 }
 
-Deno.test("StillDisk: it shows the same files as a normal disk, but all changes stay in memory", () => {
+Deno.test("StillDisk (a copy-on-write disk): it shows the files of the real disk, but all changes stay in memory", () => {
   fc.assert(
     fc.property(fc.array(operation, { maxLength: 30 }), (operations) => {
       const real = machine();
@@ -108,7 +108,7 @@ Deno.test("StillDisk: it shows the same files as a normal disk, but all changes 
   );
 });
 
-Deno.test("StillDisk: an open file can be used after it is removed, and its handles see each other's writes", () => {
+Deno.test("StillDisk (a copy-on-write disk): an open file can be used after it is removed, and its handles see each other's writes", () => {
   const still = new StillDisk(machine().disk);
   const reader = still.open("d/a");
   const writer = still.open("d/a", { write: true });
@@ -123,7 +123,7 @@ Deno.test("StillDisk: an open file can be used after it is removed, and its hand
   assertThrows(() => reader.size(), DiskError, "closed");
 });
 
-Deno.test("StillDisk: existing lock files are locked on the real disk, but no new ones are created there", () => {
+Deno.test("StillDisk (a copy-on-write disk): existing lock files are locked on the real disk, but no new ones are created there", () => {
   const { disk, faults } = machine();
   disk.lock("d/lock");
   const still = new StillDisk(disk);

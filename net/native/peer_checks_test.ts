@@ -14,7 +14,7 @@ function isValid(kind: string, body: object): boolean {
   return faultOf({ to: { actor }, kind, body } as Envelope, PARTITIONS) === null;
 }
 
-Deno.test("a control message is not mistaken for a request for a key that has the same name", () => {
+Deno.test("a control message is not validated as a request for a key, even if the two message types have the same name", () => {
   for (const [actor, kinds] of Object.entries(CONTROL)) {
     for (const kind of Object.keys(kinds).filter((kind) => kind !== "treeMerge")) {
       assertEquals(
@@ -35,7 +35,7 @@ Deno.test("a request from a peer is refused if its key does not belong to the pa
   assertEquals(isValid("keep", { key: empty, partition: partitionOf(empty, PARTITIONS) }), false);
 });
 
-Deno.test("a put from a peer is refused if it is not marked as forwarded, if its key is too long, or if it is a delete with a checksum or `adds`", () => {
+Deno.test("a put from a peer is refused if it is not marked as forwarded, if its key is too long, or if it is a delete with a checksum or the flag `adds`", () => {
   const put = (changes: object) =>
     isValid("put", { forwarded: true, key, value: key, crc32c: 7, ...changes });
   const sized = (extra: number) => [{ key: new Uint8Array(LIMITS.storedKeyBytes + extra) }];

@@ -224,7 +224,7 @@ Deno.test("what was read from a message stays the same when further messages arr
   assertEquals(decode(encode(contents), () => 300, reader), contents);
 });
 
-Deno.test("the writer reuses its buffer after a write, but never overwrites a chunk that still waits", () => {
+Deno.test("the frame writer reuses its buffer, but never overwrites bytes that have not been sent yet", () => {
   const writer = new FrameWriter(LIMIT);
   const body = new Uint8Array(10).fill(1);
   const one = { message: 1, number: 1, remainingMs: 0, trace: undefined, body };

@@ -263,7 +263,7 @@ Deno.test("planted bug: a decoder does not read all bytes of a message; the code
   assertThrows(() => readMessage(careless, raw(200, new Uint8Array(2))), WireError, "too many");
 });
 
-Deno.test("a count that is too large for the body is refused before memory is allocated for it", () => {
+Deno.test("a message that announces more items than its body can hold is refused before memory is allocated for them", () => {
   const body = new Uint8Array(8);
   new DataView(body.buffer).setUint32(4, 0xffff_ffff);
   assertThrows(() => readMessage(GOT, raw(GOT.number, body)), WireError, "cut short");

@@ -107,7 +107,7 @@ Deno.test("bitcask: opening a store reads hint files and headers, and no records
   await world.settle(engine.close());
 });
 
-Deno.test("bitcask: opening a store creates missing hint files, and removes those of segments that were cleaned away", async () => {
+Deno.test("bitcask: opening a store creates missing hint files, and removes the hint files of deleted segments", async () => {
   const world = await smallStore();
   replaceFiles(world, {
     [path(1, ".hint")]: null,
@@ -250,7 +250,7 @@ Deno.test("bitcask: compaction includes records that are not on disk yet (seed 1
   await world.settle(engine.close());
 });
 
-Deno.test("bitcask: a copy made during writes and cleaning opens as the same store, with hint files", async () => {
+Deno.test("bitcask: a backup made during writes and compaction opens as the same store, with hint files", async () => {
   const world = await smallStore();
   const engine = await open(world, { deadBytes: 1024 });
   const copying = engine.copyTo(COPY);
@@ -347,7 +347,7 @@ Deno.test("bitcask: an open that fails releases the lock, so that the next one s
   await world.settle(engine.close());
 });
 
-Deno.test("bitcask: after a failure, cleaning is tried again after a pause, not at every write", async () => {
+Deno.test("bitcask: after a background compaction fails, it is tried again after a pause, not at every write", async () => {
   const world = simulatedWorld(1);
   const engine = await open(world, { segmentBytes: 4096, deadBytes: 8192 });
   let attempts = 0;
@@ -478,7 +478,7 @@ Deno.test("bitcask: the space of a dropped partition is freed without a further 
   await world.settle(engine.close());
 });
 
-Deno.test("bitcask: the hint file of another segment is ignored, even if its seed and its end match", async () => {
+Deno.test("bitcask: the hint file of another segment is ignored, even if the checksum seed and the end offset match", async () => {
   const world = await smallStore();
   const { seed, end } = decodeHint(fileOf(world, path(2, ".hint")), "hint")!;
   const empty = new HintEncoder(() => {});
@@ -489,7 +489,7 @@ Deno.test("bitcask: the hint file of another segment is ignored, even if its see
   await world.settle(engine.close());
 });
 
-Deno.test("bitcask: cleaning copies large changes into separate journal records, so that damage loses few", async () => {
+Deno.test("bitcask: compaction copies each large value into its own log record, so that one damaged record loses only one value", async () => {
   const world = simulatedWorld(1);
   const engine = await open(world, { segmentBytes: 1 << 20 });
   const changes = Array.from(

@@ -47,7 +47,7 @@ function likeItsTwin(isYoungestFirst: boolean): void {
   }));
 }
 
-Deno.test("merge: each key appears once, in order, with the record of the newest source", () =>
+Deno.test("merging memtables and SSTables yields each key once, in order, with the record of the newest source", () =>
   likeItsTwin(true));
 
 Deno.test("planted bug is caught: a merge returns the record of the oldest source instead of the newest", () => {

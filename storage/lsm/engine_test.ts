@@ -218,7 +218,7 @@ Deno.test("lsm: an obsolete table is deleted only after a running verification o
   await world.settle(engine.close());
 });
 
-Deno.test("lsm: a copy made during writes, flushes and compactions opens as the same store", async () => {
+Deno.test("lsm: a backup made during writes, flushes and compactions opens as the same store", async () => {
   for (let seed = 0; seed < 10; seed++) {
     const world = simulatedWorld(seed);
     const engine = await open(world);
@@ -246,7 +246,7 @@ Deno.test("lsm: a copy made during writes, flushes and compactions opens as the 
   }
 });
 
-Deno.test("lsm: an unfinished copy does not open, and a failed copy is removed", async () => {
+Deno.test("lsm: a backup that was interrupted by a crash does not open, and a backup that failed is removed", async () => {
   const world = simulatedWorld(1);
   const engine = await open(world);
   await put(world, engine, 0, 50);
@@ -267,7 +267,7 @@ Deno.test("lsm: an unfinished copy does not open, and a failed copy is removed",
   await world.settle((await open(world)).close());
 });
 
-Deno.test("lsm: answers to writes slow down smoothly while the backlog grows, and recover afterwards", async () => {
+Deno.test("lsm: writes slow down gradually while unflushed memtables pile up, and speed up again afterwards", async () => {
   const world = simulatedWorld(1);
   const engine = await open(world, { level0MaxTables: 12, waitingBytes: 20_000 });
   // No table can be written, so memtables cannot be flushed.
@@ -501,7 +501,7 @@ Deno.test("FAULTS 40: only one error is logged for a damaged table, however ofte
   await world.settle(engine.close());
 });
 
-Deno.test("FAULTS 40: a damaged table can be rewritten while the store is open, after its loss was recorded", async () => {
+Deno.test("FAULTS 40: an open store rewrites a damaged table, but only after the caller has saved which partitions have lost data", async () => {
   const world = simulatedWorld(1);
   await made(world);
   const path = names(world, ".sst").at(-1)!;
@@ -766,7 +766,7 @@ Deno.test("lsm: a torn write at the end of the log does not count as damage, eve
   await world.settle(engine.close());
 });
 
-Deno.test("lsm: a store with missing parts is refused, and nothing is changed", async () => {
+Deno.test("lsm: a store that lacks its manifest, its log or the last manifest edits does not open, and no file is changed", async () => {
   const remove = (world: SimulatedWorld, directory: string) => {
     const { disk } = world.place();
     for (const name of disk.list(directory)) if (name !== "lock") disk.remove(`${directory}/${name}`);
@@ -1056,7 +1056,7 @@ Deno.test("lsm: a write that fails during a flush causes no unhandled rejection 
   assert(engine.stats().refusing?.startsWith("poisoned"));
 });
 
-Deno.test("FAULTS 42: opening finds a misplaced table even if it has the expected seed and size", async () => {
+Deno.test("FAULTS 42: opening detects that a file contains the wrong table, even if the checksum seed and the size match", async () => {
   const world = simulatedWorld(1);
   const { tree, damage } = await world.settle(openTree({ ...world.place(), ...TINY }));
   const engine = new LsmEngine(tree, damage);

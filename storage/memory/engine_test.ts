@@ -90,7 +90,7 @@ Deno.test("memory: after a restart, the engine cleans up dead records from befor
   await world.settle(engine.close());
 });
 
-Deno.test("memory: after a failure, cleaning is tried again after a pause, not at every write", async () => {
+Deno.test("memory: after a background compaction of the journal fails, it is tried again after a pause, not at every write", async () => {
   const world = simulatedWorld(1);
   const engine = await open(world, { segmentBytes: 4096, deadBytes: 8192 });
   let attempts = 0;
@@ -178,7 +178,7 @@ Deno.test("memory: compaction fails with `closed` if the engine is closed before
   assertEquals((await assertRejects(() => world.settle(engine.copyTo("copy")), EngineError)).code, "closed");
 });
 
-Deno.test("memory: a copy made during writes and cleaning opens as the same store", async () => {
+Deno.test("memory: a backup made during writes and compaction opens as the same store", async () => {
   const world = simulatedWorld(1);
   const engine = await open(world, { segmentBytes: 4096, deadBytes: 8192 });
   const put = (n: number, fill: number) =>

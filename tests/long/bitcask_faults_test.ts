@@ -417,7 +417,7 @@ async function crashesWhileCleaning(): Promise<void> {
 }
 
 Deno.test(
-  "FAULTS 43, 44: a crash while cleaning or writing hint files loses no record and brings no removed one back",
+  "FAULTS 43, 44: a crash while compacting or writing hint files loses no record and brings no removed one back",
   crashesWhileCleaning,
 );
 
@@ -445,7 +445,7 @@ async function removalsOutliveValues(world = simulatedWorld(1)): Promise<void> {
   await world.settle(engine.close());
 }
 
-Deno.test("FAULTS 45: cleaning keeps the record of a removal while an older segment holds the removed value (bitcask #82)", () =>
+Deno.test("FAULTS 45: compaction keeps the record of a removal while an older segment holds the removed value (bitcask #82)", () =>
   removalsOutliveValues());
 
 /** The operations on the disk, in order. */
@@ -558,11 +558,11 @@ Deno.test("planted bug is caught: a read skips the check of a record's sequence 
   await caught("block", () => foreignBlocks(anything));
 });
 
-Deno.test("planted bug is caught: cleaning removes a segment before the copies are durable", async () => {
+Deno.test("planted bug is caught: compaction removes a segment before the copies of its live records are durable", async () => {
   await caught("crash at", () => withJournal("sync", () => Promise.resolve(), crashesWhileCleaning));
 });
 
-Deno.test("planted bug is caught: cleaning drops the record of a removal while an older segment holds the removed value", async () => {
+Deno.test("planted bug is caught: compaction drops the record of a removal while an older segment holds the removed value", async () => {
   // The planted cleaner takes the second segment before the first, and leaves an empty file in its place.
   const world = simulatedWorld(1);
   const oldest = Object.getOwnPropertyDescriptor(Journal.prototype, "oldest")!.get!;

@@ -99,7 +99,7 @@ Deno.test("a file that contains no valid plan is refused with exit code 2", asyn
   await refused({ sede: 4 }, /^sim: p\.json: it is no plan: sede: expected no field but /m);
 });
 
-Deno.test("a successful run prints its seeds and the number of histories", async () => {
+Deno.test("simulator: a successful run prints its seeds and the number of simulations", async () => {
   const { code, out, err } = await run(
     [
       "--seeds",
@@ -194,7 +194,7 @@ Deno.test("if a fault plan fails, the simulator prints the violations and exits 
   assert((await run(["--plan", "doomed.json"], files)).out.endsWith(`${last}\n`));
 });
 
-Deno.test("--trace prints a timeline, --html draws one, and neither changes the history", async () => {
+Deno.test("simulator: --trace prints a timeline, --html draws one, and neither changes what happens in the simulation", async () => {
   const directory = Deno.makeTempDirSync();
   try {
     const line = ["--seed", "7", "--nodes", "3", "--ops", "12", "--faults", "kill,delay"];
@@ -221,7 +221,7 @@ Deno.test("--trace prints a timeline, --html draws one, and neither changes the 
   }
 });
 
-Deno.test("a failing plan is shrunk and written to a file, and the smaller plan fails in the same way", async () => {
+Deno.test("simulator: a fault plan that causes a violation is minimized and written to a file, and the smaller plan fails in the same way", async () => {
   const directory = Deno.makeTempDirSync();
   try {
     const plan = doomed();

@@ -89,7 +89,7 @@ Deno.test("TLS handshakes: if too many connections are pending, one is closed, f
   assertEquals(scene.newcomers.makeRoom(), false);
 });
 
-Deno.test("TLS handshakes: all addresses of an IPv6 network count as one, as do both forms of an IPv4 address", () => {
+Deno.test("TLS handshakes: for the limit per address, all addresses of an IPv6 network count as one, as do both forms of an IPv4 address", () => {
   const same = [
     ["2001:db8:1:2::1", "2001:db8:1:2:3:4:5:6"],
     ["2001:db8::1", "2001:db8:0:0:ffff::1"],

@@ -98,7 +98,7 @@ Deno.test("TLS: the last part of a large reply is sent without waiting for the T
   listener.close();
 });
 
-Deno.test("TLS: during a rolling change of the cluster secret, nodes one step apart can still connect", async () => {
+Deno.test("TLS: during a rolling change of the cluster secret, nodes in consecutive phases of the change can still connect", async () => {
   const [old, both, next] = [await knowing(OURS), await knowing(NEXT, OURS), await knowing(NEXT)];
   const between = await knowing(OURS, NEXT);
   for (const [from, to] of [[old, between], [between, both], [both, between], [next, both]] as const) {

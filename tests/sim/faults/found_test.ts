@@ -11,7 +11,7 @@ import { planOf } from "../plans/plan.ts";
 import { failureOf, machine, onStage, others, replicasOf } from "../stage.ts";
 
 for (const restarts of [false, true]) {
-  const how = restarts ? "even when it restarts meanwhile" : "without being told";
+  const how = restarts ? "even if it restarts meanwhile" : "without a new command from the operator";
   Deno.test(`a node that got no answer to its join request asks again, ${how} (seeds 3013, 3039)`, () =>
     onStage({ nodes: 1 }, async ({ cluster, world, sleep, until }) => {
       const start = () =>

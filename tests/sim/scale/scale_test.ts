@@ -232,7 +232,7 @@ Deno.test("scale: an invalid command line is explained, with exit code 2", async
   }
 });
 
-Deno.test("scale: curves are drawn for a terminal and as SVG", () => {
+Deno.test("scale: the charts of the gossip measurements are drawn for a terminal and as SVG", () => {
   const findings = [10, 20].map((nodes) => measured(nodes, 0, { spreads: 3, lives: 1 }));
   const charts = chartsOf(findings);
   const text = charts.map((chart) => drawChart(chart, paint(false))).join("");

@@ -195,7 +195,7 @@ Deno.test("planted bug is caught: a listing accepts values from an owner that ha
   assertEquals(await itemsDuringLoss({ keyLister: { isComplete: () => true, hasAll: () => true } }), []);
 });
 
-Deno.test("listing: no item is missing if a record is damaged after its owner has named the key", () => {
+Deno.test("listing: no item is missing if a replica's record is damaged after the replica has listed its key", () => {
   let isDamaged = false;
   const openEngine: typeof NODE_MEMORY_CORE.openEngine = async (...how) => {
     const engine = await NODE_MEMORY_CORE.openEngine(...how);

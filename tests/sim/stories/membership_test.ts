@@ -275,7 +275,7 @@ Deno.test("a node that crashed while joining later learns that its join succeede
   assert(inDoubt > 0, "each restarted node knew that it had joined");
 });
 
-Deno.test("a ring manager that crashes during a vote does not leave its node refusing writes", async () => {
+Deno.test("if a node's ring manager crashes during the vote on a join, the node accepts writes again afterwards", async () => {
   for (let delayMs = 0; delayMs < 4.5; delayMs += 0.3) {
     await onStage({ nodes: 3 }, async (stage) => {
       const { cluster, sleep, until } = stage;

@@ -83,7 +83,7 @@ Deno.test("if three replicas hold a new value, an old value and no value, a read
     assertEquals((await client.get("k", { r: 2 })).texts(), ["22"]);
   }));
 
-Deno.test("planted bug of RLDB, denamo's predecessor: a read waits for identical replies, and fails", () =>
+Deno.test("planted bug from RLDB, denamo's predecessor: a read needs R identical replies, so it fails if the replicas differ", () =>
   onStage({
     nodes: 3,
     cores: { ...UNMENDED, coordinator: { readQuorum: (options) => new IdenticalReplies(options) } },
@@ -123,7 +123,7 @@ Deno.test("if the first owner of a key is dead, another owner takes the put (in 
     assertEquals((await client.get("k", { r: 1 })).texts(), ["v"]);
   }));
 
-Deno.test("planted bug of RLDB, denamo's predecessor: a put tries only the first owner, and fails", () => {
+Deno.test("planted bug from RLDB, denamo's predecessor: a put tries only the key's first owner, so it fails if that owner is dead", () => {
   const firstOnly: typeof preferenceList = (ring, partition) => preferenceList(ring, partition).slice(0, 1);
   return putPastDeadPrimary({ coordinator: { preferenceList: firstOnly } }, async (put) => {
     await failureOf(put);
