@@ -15,7 +15,7 @@ async function loaded(world: World): Promise<Load> {
   return load;
 }
 
-Deno.test("load: every acknowledged write can be read afterwards", async () => {
+Deno.test("load generator: every acknowledged write can be read afterwards", async () => {
   const world = new World();
   const load = await loaded(world);
   const tally = load.take();
@@ -24,7 +24,7 @@ Deno.test("load: every acknowledged write can be read afterwards", async () => {
   assertEquals(await load.verify(await world.connect("a:1")), []);
 });
 
-Deno.test("load: planted bug: a lost value, an old value and an extra sibling are detected", async () => {
+Deno.test("load generator: its final check detects a lost value, an outdated value and an extra sibling (planted bugs)", async () => {
   const world = new World();
   const load = await loaded(world);
   const [first, second, third] = [...world.store.keys()];
@@ -36,7 +36,7 @@ Deno.test("load: planted bug: a lost value, an old value and an extra sibling ar
   assertMatch(wrong[0]!, /^load-\d-0: acknowledged "value 0 of client \d", found \[\]$/);
 });
 
-Deno.test("load: failed writes are counted, and do not count as acknowledged", async () => {
+Deno.test("load generator: failed writes are counted as failed, not as acknowledged", async () => {
   const world = new World();
   const connect = world.connect.bind(world);
   world.connect = async (addresses) => {

@@ -181,7 +181,7 @@ Deno.test("put: if this node is a key's only replica, it overwrites the key with
   assertEquals(begin([SELF], { replace: true, again: true }).said, ["ask ab"]);
 });
 
-Deno.test("put: an unconditional overwrite reads its context before it is forwarded, so that it cannot replace later writes", () => {
+Deno.test("put: an unconditional overwrite reads the key's version vectors before it is forwarded to a replica, so that it cannot replace later writes", () => {
   const { put, said, forwarded } = begin(OTHERS, { replace: true, requestId: "56".repeat(16) });
   assertEquals([said, forwarded], [["ask cd", "ask ef"], []]);
   for (const replica of OTHERS) put.onReplicaRead(replica, { ok: true, object: object("old", 4) });
@@ -248,7 +248,7 @@ Deno.test("put: a retry fails and creates no second version if the only replica 
   assertEquals(created, []);
 });
 
-Deno.test("put: a retry waits for the local replica if all others are disconnected, and continues if that replica has the first attempt", () => {
+Deno.test("put: if all other replicas are disconnected, a retry waits for the local replica, and continues if the first attempt is stored there", () => {
   const { put, said, world } = begin(ALL, { again: true, requestId: REQUEST });
   put.onPeerLost(OTHERS[0]!);
   put.onPeerLost(OTHERS[1]!);
@@ -438,7 +438,7 @@ Deno.test("put: the last possible coordinator gets more time to answer, because 
   );
 });
 
-Deno.test("put: a forwarded write ends when its coordinator answers, but not on a failure while a second coordinator may still succeed", () => {
+Deno.test("put: a forwarded write ends with the coordinator's answer, unless that answer is a failure and a second coordinator may still succeed", () => {
   const { put, forwarded, world } = begin(OTHERS);
   world.now = 7;
   put.onForwarded(OTHERS[0]!, { ok: true, context: KEY });
@@ -503,7 +503,7 @@ Deno.test("put: a write that replaces all values fails if the replicas do not se
 
 // --- a replica that lacks what the client has seen ----------------------------------------------------------------
 
-Deno.test("put: if the local replica lacks writes of the context, the other replicas are read first, and also hints if a replica is down", () => {
+Deno.test("put: if the local replica lacks writes that the client has seen, it first reads the other replicas, and also reads hints if a replica is down", () => {
   const isDown = (node: NodeId) => node === OTHERS[1];
   const readBy = (known: Known) => {
     const { put, said } = begin(ALL, { sloppy: true }, [], { hintHolders: [NEW], ...known });
@@ -556,7 +556,7 @@ Deno.test("put: a version is sent to every replica except this node, whatever th
   assertEquals(said, ["createVersion", "write cd", "write ef"]);
 });
 
-Deno.test("put: each replica that is down gets a healthy stand-in of its own", () => {
+Deno.test("put: for each replica that is down, a different healthy node is chosen to store the hint", () => {
   const isDown = (node: NodeId) => [...OTHERS, "f2"].includes(node);
   const { put, said, world } = begin(ALL, { w: 2, sloppy: true }, [], {
     isDown,
@@ -631,7 +631,7 @@ Deno.test("put: if a replica could still complete the quorum, the write waits 25
   assertEquals(world.outcome?.ok, true);
 });
 
-Deno.test("put: after a pause of this node, the first acknowledgement does not make the write fail", () => {
+Deno.test("put: after the coordinator was paused, it does not fail a write for lack of answers while it is still reading the waiting acknowledgements", () => {
   const { put, world } = begin(ALL, { w: 2 });
   made(put);
   world.now = LOST_MS + 1; // no sweep has run, and the answers of the other replicas are not read yet
@@ -641,7 +641,7 @@ Deno.test("put: after a pause of this node, the first acknowledgement does not m
   assertEquals(world.outcome?.ok, true);
 });
 
-Deno.test("put: a replica that is busy or refuses the partition gets no stand-in", () => {
+Deno.test("put: no hint is stored on a substitute node for a replica that is overloaded or answers that the ring versions differ", () => {
   const known = { standIns: [NEW] };
   const { put, said, world } = begin(ALL, { w: 3 }, [], known);
   put.onReplicaWrote(SELF, KEPT); // a late answer to an earlier attempt

@@ -178,7 +178,7 @@ Deno.test("gossiper: it sends to a fixed number of members per interval, and its
   await stop();
 });
 
-Deno.test("gossiper: it ignores the clock and the addresses in a message that does not come from a member", async () => {
+Deno.test("gossiper: it ignores the sender's time and the addresses in a message that does not come from a member", async () => {
   const { hear, message, ref, describe, told, sent, stop } = await begin();
   sent();
   const addresses = [8, 9].map((port) => ({ node: C, life: 1, address: `127.0.0.1:${port}` }));

@@ -242,7 +242,7 @@ Deno.test("hint store: a hint that arrives twice is stored once, and acknowledge
   await stop();
 });
 
-Deno.test("hint store: it blocks a round of tombstone collection while it holds hints from before that round", async () => {
+Deno.test("hint store: it blocks a garbage collection of tombstones while it holds hints that predate that collection", async () => {
   const { ref, keep, page, discard, describe, stop } = await begin();
   keep(objectOf(1, 1));
   assertEquals(await ref.ask("targets", {}, ASK), [AWAY]);
@@ -344,7 +344,7 @@ Deno.test("hint store: its version vector id does not change when it deletes hin
   await stop();
 });
 
-Deno.test("hint store: its actor id does not change when a read finds an outdated hint that another node created", async () => {
+Deno.test("hint store: its id in version vectors does not change when a read finds an outdated hint whose version another node created", async () => {
   let oldest = 0;
   const known = { ...NO_ROUNDS, announced: 1 };
   const { keep, createVersion, read, describe, stop } = await begin({
@@ -514,7 +514,7 @@ Deno.test("hint store: a hint whose object is damaged is removed", async () => {
   await stop();
 });
 
-Deno.test("hint store: a hint that arrives during a new count of all hints is counted, too", async () => {
+Deno.test("hint store: a hint that arrives while the stored hints are being recounted is included in the count", async () => {
   const engine = await newEngine();
   let gate = Promise.resolve();
   const scan: Engine["scan"] = async (options) => {

@@ -34,7 +34,7 @@ Deno.test("an increment that was reported as definitely failed is not applied wh
   await system.stop();
 });
 
-Deno.test("a node that does not know the time yet refuses to change a value that may have expired", async () => {
+Deno.test("a node that does not know the cluster's time yet refuses to increment a value that may have expired", async () => {
   const value = { value: Uint8Array.of(49), crc32c: 0, writtenMs: 1, expiresMs: 5 };
   const coordinator: ActorSpec<{ get: [GetRequest, void] }> = {
     name: "coordinator",

@@ -89,7 +89,7 @@ Deno.test("FAULTS 41: after damage in one place, the journal still has the node'
   }
 });
 
-Deno.test("FAULTS 41: a journal that has lost the node's id or a vital entry does not open, and no file changes", async () => {
+Deno.test("FAULTS 41: a node's journal that has lost the node's id or a required entry (the ring) does not open, and no file changes", async () => {
   for (const [flips, vital, lost] of [[[9, 41], [], "identity"], [[132], ["ring"], "ring"]] as const) {
     const world = simulatedWorld(1);
     await world.settle((await open(world)).close());
@@ -109,7 +109,7 @@ Deno.test("FAULTS 41: a journal that has lost the node's id or a vital entry doe
   }
 });
 
-Deno.test("node journal: outlive() saves the id of a process start that the journal lacks, and gives the current start a higher number", async () => {
+Deno.test("node journal: when told of an earlier process start that it has no record of, it saves that start's id and numbers the current start higher", async () => {
   const world = simulatedWorld(1);
   const node = await open(world);
   const { bootId } = node;
@@ -149,7 +149,7 @@ Deno.test("node journal: it remembers the ids of the last 199 process starts", a
   }
 });
 
-Deno.test("node journal: forgetReplaced() removes all replaced values from the files", async () => {
+Deno.test("node journal: forgetReplaced() erases the old values of overwritten entries from the journal's files", async () => {
   const world = simulatedWorld(1);
   const node = await open(world);
   const [old, young] = [new Uint8Array(40).fill(111), new Uint8Array(40).fill(222)];

@@ -58,7 +58,7 @@ Deno.test("reserve: disk space is reserved in steps, and a restarted node keeps 
   assertEquals(disk.usedBytes, 3 * MIB);
 });
 
-Deno.test("reserve: with a size of 0, nothing is reserved", async () => {
+Deno.test("disk space reserve: if its configured size is 0, no disk space is reserved", async () => {
   const { simulation, environment, disk } = machine();
   const reserve = new Reserve(environment, "data", 0);
   reserve.keep();
@@ -130,7 +130,7 @@ Deno.test("reserve: after writes have used reserved disk space, the reserve grow
   reserve.stop();
 });
 
-Deno.test("reserve: a read-only disk or a missing directory causes no error", async () => {
+Deno.test("disk space reserve: on a read-only disk or in a missing directory, nothing is reserved, and no error is thrown", async () => {
   const { simulation, environment, disk } = machine();
   disk.faults.readOnly = true;
   const reserve = new Reserve(environment, "data", MIB);

@@ -108,7 +108,7 @@ Deno.test("FAULTS 25, 27: a context with the maximum number of entries is accept
   assertEquals(decodeClock(sealed(u32(0xffffffff), entry(A, 1n)), FOO, CLUSTER), null);
 });
 
-Deno.test("context: a context can name the client's own last write in addition to the clock", () => {
+Deno.test("causal context: besides a version vector, it can carry the version (dot) of the client's own last write", () => {
   const own = { actor: A, counter: 7 };
   for (const clock of [[], [{ actor: A, counter: 3 }], [{ actor: B, counter: 9 }]]) {
     assertEquals(decodeSeen(encodeContext({ clock, own }, FOO, CLUSTER), FOO, CLUSTER), { clock, own });

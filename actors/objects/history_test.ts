@@ -24,7 +24,7 @@ function writtenBy(times: number, sizeBytes: number | null): StoredObject {
   return object!;
 }
 
-Deno.test("a key's write history is worth a cleanup only if it has many entries and is not tiny compared to the value (simulator seed 6000579)", () => {
+Deno.test("a key's metadata about overwritten writes needs pruning only if it has many entries and is either very long or not tiny compared to the value (simulator seed 6000579)", () => {
   const isLong = (times: number, sizeBytes: number | null) => hasLongHistory(writtenBy(times, sizeBytes));
   // Each write but the last leaves a clock entry of 24 bytes and a replaced request of 15.
   assertEquals([isLong(8, 10), isLong(9, 10)], [false, true]);
@@ -50,7 +50,7 @@ Deno.test("an object's version vector needs no pruning if its many entries all b
   assertEquals([object!.siblings.length, hasLongHistory(object!)], [20, false]);
 });
 
-Deno.test("history: withoutHistory() keeps the siblings, and removes everything about replaced writes", () => {
+Deno.test("metadata pruning: withoutHistory() keeps an object's siblings, and removes all metadata about overwritten writes", () => {
   const object = writtenBy(3, 10);
   const last = { actor: "3".padStart(32, "0"), counter: 1 };
   assertEquals(withoutHistory(object), {
@@ -64,7 +64,7 @@ Deno.test("history: withoutHistory() keeps the siblings, and removes everything 
 
 const id = (n: number) => `${n}`.padStart(32, "0");
 
-Deno.test("history: pruning removes only the history that was recorded earlier, and keeps what later writes have added", () => {
+Deno.test("metadata pruning: version vector entries and request ids from an earlier snapshot of the object are removed, and those added since stay", () => {
   const old = historyOf(writtenBy(3, 10));
   const object = writtenBy(5, 10);
   const left = withoutOldHistory(object, old);
@@ -78,7 +78,7 @@ Deno.test("history: pruning removes only the history that was recorded earlier, 
   assertEquals(withoutOldHistory(object, { ...old, replaced: NONE }), { ...left, replaced: object.replaced });
 });
 
-Deno.test("history: an old clock entry stays if its actor has written again, or if a sibling still needs it", () => {
+Deno.test("metadata pruning: an old version vector entry stays if its actor has written again, or if a sibling still needs the entry", () => {
   const object = writtenBy(3, 10);
   const [first, ...others] = object.clock;
   const raised = { ...object, clock: [{ ...first!, counter: 2 }, ...others] };
@@ -86,7 +86,7 @@ Deno.test("history: an old clock entry stays if its actor has written again, or 
   assertEquals(clock, [{ actor: id(1), counter: 2 }, { actor: id(3), counter: 1 }]);
 });
 
-Deno.test("history: a cleanup removes only the given entries from the list of replaced writes, and keeps all others, even older ones", () => {
+Deno.test("metadata pruning: only the given ids of overwritten writes are removed; all other ids stay, even older ones", () => {
   const listOf = (...times: number[]) =>
     withWrites(NONE, times.map((n) => ({ requestId: id(n), wallMs: n })));
   const object = { ...writtenBy(1, 10), replaced: listOf(1, 2, 3, 4) };

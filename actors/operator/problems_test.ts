@@ -9,7 +9,7 @@ Deno.test("problems: none are found in a healthy cluster", () => {
 
 for (const [codes, change] of CASES) {
   const names = Object.keys(change).join(", ");
-  Deno.test(`problems: with unhealthy values of ${names}, it reports ${codes.join(", ")}`, () => {
+  Deno.test(`problems: if the node's state has unhealthy values in the fields ${names}, the reported problems are ${codes.join(", ")}`, () => {
     const found = findProblems({ ...WELL, ...change });
     assertEquals(found.map(({ code }) => code), codes);
     for (const { help, message } of found) {
@@ -77,7 +77,7 @@ Deno.test("problems: while a lost member is replaced, the advice is to wait, and
   assertEquals(replaced?.help.map(({ command }) => command), ["denamo watch -p 3001"]);
 });
 
-Deno.test("verdict: it shows how long a problem has lasted, and ignores problems that are normal for a short time", () => {
+Deno.test("health report: it shows how long each problem has lasted, and omits a problem such as an unreachable member for the first seconds", () => {
   const memory = new Memory();
   const down = findProblems({ ...WELL, reach: new Map([[MEMBERS[2]!.id, "down"]]) });
   const cut = findProblems({ ...WELL, reach: new Map([[MEMBERS[2]!.id, "unreachable"]]) });

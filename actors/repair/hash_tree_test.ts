@@ -317,7 +317,7 @@ Deno.test("hash tree: if the last key of a leaf is no longer stored, the leaf is
   }
 });
 
-Deno.test("hash tree: a leaf whose keys were all removed disappears when it is read again", () => {
+Deno.test("hash tree: a leaf whose keys were all removed disappears when its key range is scanned again", () => {
   const tree = tenLeavesTree();
   tree.doubt(endOf(SECOND));
   for (const one of SECOND) remove(tree, one);

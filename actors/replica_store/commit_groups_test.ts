@@ -58,7 +58,7 @@ Deno.test("commit groups: after a group of writes has failed, no write is acknow
   assert(groups.isPoisoned && !join(6));
 });
 
-Deno.test("commit groups: every refusal of the engine is logged, unless the engine is only overloaded", () => {
+Deno.test("group commit: if the storage engine refuses a write, that is logged, unless the engine is only overloaded", () => {
   const refusing = (code: "overloaded" | "full") => {
     const write = () => {
       throw new EngineError(code, "no");

@@ -105,7 +105,7 @@ Deno.test("replica store: if a write is already stored and its retry hits a full
 });
 
 for (const [what, damage] of Object.entries(DAMAGES)) {
-  Deno.test(`replica store: after a record ${what} was replaced, the replica does not count in reads until all lost data is back`, async () => {
+  Deno.test(`replica store: after a record ${what} (damaged on disk) was overwritten, the replica does not count towards R until all lost data is back`, async () => {
     let remembered = 0;
     const onIncomplete = () => Promise.resolve(void remembered++);
     const stage = await storeStage({ others: OTHERS, onIncomplete });
@@ -127,7 +127,7 @@ for (const [what, damage] of Object.entries(DAMAGES)) {
     await stage.stop();
   });
 
-  Deno.test(`replica store: a record ${what} is not overwritten before its loss has been recorded`, async () => {
+  Deno.test(`replica store: a record ${what} (damaged on disk) is not overwritten before the node has durably noted the data loss`, async () => {
     const stage = await storeStage({
       others: OTHERS,
       onIncomplete: () => Promise.reject(new Error("no disk")),
@@ -140,7 +140,7 @@ for (const [what, damage] of Object.entries(DAMAGES)) {
     await stage.stop();
   });
 
-  Deno.test(`replica store: if a request finds a record ${what}, the partition counts as incomplete`, async () => {
+  Deno.test(`replica store: if a request finds a record ${what} (damaged on disk), the partition is marked as possibly missing writes`, async () => {
     for (const find of ["createVersion", "inspect"] as const) {
       const stage = await storeStage({ others: OTHERS });
       await damage(stage);
@@ -155,7 +155,7 @@ for (const [what, damage] of Object.entries(DAMAGES)) {
     }
   });
 
-  Deno.test(`replica store: a record ${what} cannot be read until another owner's copy has replaced it`, async () => {
+  Deno.test(`replica store: a record ${what} (damaged on disk) cannot be read until another owner's copy has replaced it`, async () => {
     const stage = await storeStage({ others: OTHERS, lossy: true });
     const { store } = stage;
     await damage(stage);
@@ -298,7 +298,7 @@ Deno.test("replica store: a read with `withoutValues` omits the values of large 
   await stage.stop();
 });
 
-Deno.test("replica store: after any loss of data, the store takes a new store id, and asks for the lost data", async () => {
+Deno.test("replica store: after any loss of data, the store changes its random id, so that other nodes can notice the loss, and asks for the lost data", async () => {
   const losses: Record<string, (stage: StoreStage) => unknown> = {
     "all may be too old": ({ store }) => store.tell("loseAll", {}),
     "a record is damaged": async ({ engine, store }) => {
@@ -366,7 +366,7 @@ Deno.test("replica store: during a ring change, or with an outdated copy, it tak
   }
 });
 
-Deno.test("replica store: a partition that may be outdated refuses anti-entropy requests and writes", async () => {
+Deno.test("replica store: it refuses anti-entropy requests and writes for a partition whose local copy may be outdated", async () => {
   const stage = await storeStage({ others: OTHERS, suspects: [0] });
   const { store } = stage;
   const all = { ...HERE, after: null, upTo: null };

@@ -63,7 +63,7 @@ Deno.test("replica store: a request with an older ring is refused if the owners 
   await stage.stop();
 });
 
-Deno.test("replica store: after a failed sync, it does not count in reads or tombstone collection", async () => {
+Deno.test("replica store: after a failed disk sync, the replica neither counts towards R nor takes part in the garbage collection of tombstones", async () => {
   const stage = await storeStage({ others: OTHERS });
   const { store } = stage;
   const isWell = async () => (await store.ask("describeRun", {}, ASK)).isWell;
@@ -106,7 +106,7 @@ Deno.test("replica store: a request to block client writes with `ifEmpty` takes 
   await full.stop();
 });
 
-Deno.test("replica store: an outdated copy is dropped only after its loss has been recorded", async () => {
+Deno.test("replica store: an outdated copy of a partition is dropped only after the node has durably noted that the partition will lack data", async () => {
   const onIncomplete = () => Promise.reject(new Error("no disk"));
   const forgetful = await storeStage({ others: OTHERS, suspects: [0], onIncomplete });
   await forgetful.engine().write([{ partition: 0, key: KEY, record: objectOf("v") }]);
@@ -123,7 +123,7 @@ Deno.test("replica store: an outdated copy is dropped only after its loss has be
   await stuck.stop();
 });
 
-Deno.test("replica store: damaged files are rewritten only after the loss has been recorded", async () => {
+Deno.test("replica store: damaged files are rewritten only after the node has durably noted which partitions lose data", async () => {
   for (const isRemembered of [true, false]) {
     const onIncomplete = () => isRemembered ? Promise.resolve() : Promise.reject(new Error("no disk"));
     const stage = await storeStage({ others: OTHERS, onIncomplete });

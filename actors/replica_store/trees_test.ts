@@ -192,7 +192,7 @@ Deno.test("trees: the keys of a range are listed page by page, exactly up to its
   assertEquals(trees.describe().wrong, 0);
 });
 
-Deno.test("trees: a full page of keys ends at a leaf boundary; a smaller page has the requested size", async () => {
+Deno.test("hash trees: a page of keys of the maximum size is cut at a leaf boundary; a request for fewer keys gets exactly that many", async () => {
   const keys = keysOf(PAGE_ENTRIES + 100);
   const { trees } = treesOver(await engineOf({ [LEFT]: keys }));
   await settle(trees);

@@ -4,7 +4,7 @@ import { macrotask } from "../runtime/real/clock.ts";
 import { assertEquals } from "../runtime/testing/assert.ts";
 import { type Done, JoinedRequests } from "./joined_requests.ts";
 
-Deno.test("requests for one key run one after the other, and waiting ones are joined into one", async () => {
+Deno.test("requests for the same key run one after the other; a waiting request that may be skipped gets the answer of a later one", async () => {
   const writes = new JoinedRequests<string>();
   const begun: string[] = [];
   const ends: (() => void)[] = [];

@@ -19,7 +19,7 @@ Deno.test("minimum-cost flow: if there is only one arc from source to sink, it c
   assertEquals(send(3, [0, 1, 3, 5]), { sent: 0, carried: [0] });
 });
 
-Deno.test("minimum-cost flow: two units take the two cheapest of three paths", () => {
+Deno.test("minimum-cost flow: two units of flow take the two cheapest of three paths", () => {
   // Two units must pass node 1, from which three paths continue. The most expensive path is the first or the last.
   for (const costs of [[9, 1, 4], [4, 1, 9], [1, 4, 9]]) {
     const ways = costs.map((cost, i): Arc => [1, 2 + i, 1, cost]);
@@ -29,7 +29,7 @@ Deno.test("minimum-cost flow: two units take the two cheapest of three paths", (
   }
 });
 
-Deno.test("minimum-cost flow: a unit is rerouted if that makes room for another one", () => {
+Deno.test("minimum-cost flow: a unit of flow is moved off the cheapest path if that lets a second unit through", () => {
   // The cheapest path for one unit is 0, 1, 2, 3. But two units only fit if neither goes from 1 to 2.
   const arcs: Arc[] = [[0, 1, 1, 0], [0, 2, 1, 2], [1, 2, 1, 0], [1, 3, 1, 2], [2, 3, 1, 0]];
   assertEquals(send(4, ...arcs), { sent: 2, carried: [1, 1, 0, 1, 1] });

@@ -242,7 +242,7 @@ Deno.test("an actor is restarted no matter at which moment of its start it crash
   }
 });
 
-Deno.test("a start that finishes after its instance has crashed does not affect the next instance", async () => {
+Deno.test("if an actor crashes during its startup, and that startup finishes later, the restarted actor is not affected", async () => {
   const diary: string[] = [];
   const late = Promise.withResolvers<void>();
   const begin = (context: Context, instance: number) => {

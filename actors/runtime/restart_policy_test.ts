@@ -91,7 +91,7 @@ const planted: Record<string, typeof decide> = {
     decide({ ...policy, backoff: { minMs: policy.backoff!.minMs, maxMs: Infinity } }, history, failure),
 };
 for (const [bug, broken] of Object.entries(planted)) {
-  Deno.test(`planted bug: ${bug}; the test detects it`, () =>
+  Deno.test(`planted bug in the restart policy: ${bug}; a comparison with a reference implementation detects it`, () =>
     void assertThrows(() => agreesWithTwin(broken)));
 }
 

@@ -24,7 +24,7 @@ function refuses(expected: Shape<unknown>, value: unknown, path = ""): void {
   assertEquals(assertThrows(() => shape(expected, value), ShapeError).path, path);
 }
 
-Deno.test("schema check: each shape accepts only the values that it describes", () => {
+Deno.test("schema check: each schema accepts only the values that it describes", () => {
   const odd = [
     undefined,
     null,
@@ -90,7 +90,7 @@ Deno.test("schema check: an error names the wrong field, and unknown fields are 
   refuses(list(flag, 1), [true, true], "");
 });
 
-Deno.test("schema check: an exact record refuses unknown fields, and the error names the field", () => {
+Deno.test("schema check: a schema made with exact() refuses unknown fields, and the error names the field", () => {
   const fault = exact({ at: integer(), who: exact({ node: integer() }) });
   const known = { at: 1, who: { node: 2 } };
   assertEquals(shape(fault, known), known);

@@ -113,7 +113,7 @@ Deno.test("one-for-one can restart several children at the same time", async () 
   await supervisor.stop(true);
 });
 
-Deno.test("if a child crashes during the first start, it is restarted when all children have started", async () => {
+Deno.test("if a child crashes while its supervisor is still starting the other children, the restart waits until all of them have started", async () => {
   const { puppets, diary, start, clock, supervisor } = stage("one-for-all");
   const [a, , c] = puppets;
   assert(a && c);

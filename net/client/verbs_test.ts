@@ -119,7 +119,7 @@ Deno.test("a write that fails for a temporary reason is retried with the same re
   assertEquals(new Set(sent.map(({ requestId }) => requestId)).size, 1);
 });
 
-Deno.test("update: if its write certainly did not happen, it reads the key and merges again", async () => {
+Deno.test("update(): if the write definitely failed, the client reads the key again and calls the merge function again", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   let reads = 0;
   node!.answers.get = () => found({ text: `${++reads}` });

@@ -576,7 +576,7 @@ Deno.test("a node computes a request's deadline from the timeout in the request,
   left.forEach((ms, i) => assert(ms > expected[i]! - 20 && ms <= expected[i]!, `${ms}`));
 });
 
-Deno.test("drain: open requests are answered, new ones refused, and then the clients disconnected", async () => {
+Deno.test("when the listener is drained, it answers open requests, refuses new ones, and then disconnects the clients", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   const waiting: (() => void)[] = [];
   node!.answers.get = ({ origin, ticket }) => {

@@ -88,7 +88,7 @@ async function crashesWhileCopying(change: Change): Promise<void> {
 Deno.test("FAULTS 43: a crash while copying leaves no copy, an unfinished copy that does not open, or a complete copy", () =>
   crashesWhileCopying((disk) => disk));
 
-Deno.test("planted bug is caught: an unfinished copy is not marked as unfinished", async () => {
+Deno.test("planted bug is caught: a copy of a journal that a crash has interrupted is not marked as unfinished", async () => {
   const withoutMark: Change = (disk) =>
     new Proxy(disk, {
       get(target, name) {

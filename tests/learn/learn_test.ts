@@ -41,7 +41,7 @@ for (const { name } of EXPERIMENTS) {
   });
 }
 
-Deno.test("the settings of an experiment change its result", async () => {
+Deno.test("the result of a tutorial experiment changes with its command-line flags", async () => {
   assertEquals(await kept("quorum", "--r", "1"), [false, false], "one answer may be an old one");
   assertEquals(await kept("quorum", "--w", "3"), [false, false], "a write needs the node that is down");
   assertEquals(await kept("clocks", "--slow", "0"), [true, true], "the naive solution needs exact clocks");
@@ -67,7 +67,7 @@ Deno.test("the command line lists the experiments, and explains what is wrong wi
   assertMatch((await run("quorum --help")).text, /--w NUMBER/);
 });
 
-Deno.test("an experiment gives the same result for the same seed, and a different one for another seed", async () => {
+Deno.test("a tutorial experiment gives the same result for the same seed, and a different one for another seed", async () => {
   const { flags, play } = find("partition");
   const parsed = parseFlags([], flags);
   assert(parsed.ok);
@@ -85,7 +85,7 @@ Deno.test("the output of an experiment fits into terminals of 60, 80 and 120 col
   }
 });
 
-Deno.test("the page of an experiment shows values as text, also if they look like HTML", () => {
+Deno.test("the HTML page of a tutorial experiment escapes values that look like HTML", () => {
   const holds = ["<script>alert(1)</script>"];
   const step = { caption: "<b>", nodes: [{ name: "node1", isUp: true, holds }], messages: [], calls: holds };
   const page = drawHtml(

@@ -102,7 +102,7 @@ Deno.test("deno task cluster: its temporary directory is not deleted while anoth
   Deno.removeSync(directory!, { recursive: true });
 });
 
-Deno.test("deno task cluster: --port moves the Redis and HTTP ports by the same distance", async () => {
+Deno.test("deno task cluster: --port shifts the Redis and HTTP ports by the same offset as the node's own port", async () => {
   await using cluster = new Running({ args: ["task", "cluster", "-n", "1", "-p", "21001"], cwd: ROOT });
   // The launcher skips ports that are in use, so the last digit may differ.
   const [, redis] = await cluster.said(/ports for Redis clients: (\d+)/);
@@ -114,7 +114,7 @@ Deno.test("deno task cluster: --port moves the Redis and HTTP ports by the same 
   assertMatch(`${redis} ${dashboard}`, /^2438\d http:.*:2608\d$/);
 });
 
-Deno.test("deno task cluster: it ends with its last node, and prints a command that brings the data back", async () => {
+Deno.test("deno task cluster: it exits when its last node has died, and prints a command that restarts the cluster with the same data", async () => {
   await using cluster = new Running({ args: ["task", "cluster", "-n", "2", "-p", "21101"], cwd: ROOT });
   const [, directory] = await cluster.said(/data in (\S+), removed/);
   const [, port] = await cluster.said(/ put -p (\d+)/);
@@ -162,7 +162,7 @@ Deno.test("deno task cluster: if one node was removed from the cluster, the othe
   await again.ended;
 });
 
-Deno.test("deno task cluster: it warns of ports from 32768 on, and quotes its directory in commands", async () => {
+Deno.test("deno task cluster: it warns if it uses ephemeral ports (32768 and above), and quotes the data directory in the commands that it prints", async () => {
   using scratch = new Scratch();
   const directory = `${scratch.path}/my data`;
   const args = ["task", "cluster", "-n", "1", "-p", "29500", "--data", directory];

@@ -170,7 +170,7 @@ Deno.test("the checkers report a version vector that has too many entries", () =
   assertEquals(actors(7, true), ["version vectors grow"]);
 });
 
-Deno.test("a violation names its key or its node, and fits on a line", () => {
+Deno.test("each violation that the checkers report names the affected key or node, and fits on one line", () => {
   const evidence = honest();
   replica(evidence).version[0] = "a:9";
   node(evidence).status.store.notWhole = 2;

@@ -131,7 +131,7 @@ Deno.test("a test plan whose failure depends on chance can be minimized by tryin
   assert(callsOf(once.plan) + once.plan.faults.length <= 1);
 });
 
-Deno.test("shrinking: a failing history of a planted bug is cut down to at most six steps (calls and faults together)", async () => {
+Deno.test("a test plan that fails because of a planted bug is minimized to at most six steps (calls and faults together)", async () => {
   const cores = {
     coordinator: {
       writeQuorum: (options: ConstructorParameters<typeof WriteQuorum>[0]) =>

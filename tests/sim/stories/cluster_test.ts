@@ -146,7 +146,7 @@ Deno.test("a simulated cluster keeps injecting the chosen kind of fault, even af
   );
 });
 
-Deno.test("a call of run() within run() fails with an error that explains the mistake", async () => {
+Deno.test("calling a simulated cluster's run() inside another run() fails with an error that explains the mistake", async () => {
   const nested = (sleepMs: number) => async () => {
     await using cluster = await Cluster.inProcess({ ...SMALL, seed: 1 });
     await cluster.run(async () => {

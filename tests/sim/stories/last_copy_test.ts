@@ -87,7 +87,7 @@ Deno.test("a damaged copy is kept if another owner is removed by force, because 
   });
 });
 
-Deno.test("an old owner keeps its copy until the new owners are complete", () => {
+Deno.test("after a partition has moved, its old owner keeps its copy until the new owners have all the data", () => {
   const { cores, waiting, holdUp, goOn } = slowTransfers();
   return onStage({ nodes: 3, machines: 4, node: { storage: { persist: false } }, cores }, async (stage) => {
     const { cluster, sleep, until } = stage;
@@ -108,7 +108,7 @@ Deno.test("an old owner keeps its copy until the new owners are complete", () =>
   });
 });
 
-Deno.test("no write is lost if an owner's records rot while a new member copies, after another owner was refilled", () => {
+Deno.test("no write is lost if one owner has restored its lost data, and another owner's records become corrupt while a new member copies them", () => {
   const { cores, waiting, holdUp, goOn } = slowTransfers();
   const rotten = new Set<string>();
   const openEngine: typeof NODE_MEMORY_CORE.openEngine = async (...how) => {
@@ -204,7 +204,7 @@ Deno.test("an owner's acknowledgement stops counting if the owner loses its data
   assert(!await missesAcknowledgedWrite());
 });
 
-Deno.test("planted bug is caught: a write counts the acknowledgement of a store that has lost its data since", async () => {
+Deno.test("planted bug is caught: a replica acknowledges a write and then loses its data, but the acknowledgement still counts towards W", async () => {
   class Unforgetting extends WriteQuorum {
     override forget(): void {}
   }
@@ -256,6 +256,6 @@ Deno.test("no write is lost if two owners lose their data one after the other wh
   assertEquals(await lostDuringJoin({}), []);
 });
 
-Deno.test("planted bug is caught: a refill trusts an owner that has lost its data meanwhile", async () => {
+Deno.test("planted bug is caught: a node copies a partition from an owner that loses its data meanwhile, and treats the copy as complete", async () => {
   assert((await lostDuringJoin({ hasKeptAll: () => true })).length > 0);
 });

@@ -82,7 +82,7 @@ Deno.test("during a membership change, a request for a second change does not ti
     assertMatch(JSON.stringify(removed), /no longer waits for this member/);
   }));
 
-Deno.test("the preview of a leave reports a member that cannot be reached, as the leave itself does", () =>
+Deno.test("if a member is unreachable, both a dry run of `leave` and the real `leave` report that", () =>
   onStage({ nodes: 3 }, async ({ cluster, until }) => {
     const client = await cluster.connect({ to: [0] });
     const plan = async () => {
