@@ -197,7 +197,7 @@ function coresWith(replaced: Omit<NodeCores, "version">): typeof CORES {
   for (const [part, functions] of Object.entries(replaced)) {
     const unknown = Object.keys(functions).find((name) => !(name in (cores[part] ?? {})));
     if (unknown !== undefined) {
-      throw new RangeError(`cannot replace the function ${part}.${unknown}: it does not exist`);
+      throw new RangeError(`cannot override ${part}.${unknown}: a node has no such replaceable function`);
     }
     cores[part] = { ...cores[part], ...functions };
   }

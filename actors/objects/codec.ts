@@ -233,9 +233,13 @@ function readSibling(reader: ObjectReader, clock: Clock, actorIndex: number): Si
   };
   const { ageMs = -1, tally } = options;
   if (ageMs >= wallMs) {
-    throw new ObjectFormatError("a sibling has invalid times: its value must be older than its last change");
+    throw new ObjectFormatError(
+      "a sibling has invalid times: ageMs (first write) is not before wallMs (last change)",
+    );
   }
-  if (tally !== undefined && !isTally(tally)) throw new ObjectFormatError("a counter has invalid increments");
+  if (tally !== undefined && !isTally(tally)) {
+    throw new ObjectFormatError("a counter has invalid increments: they cannot be decoded");
+  }
   return { dot, requestId, tombstone, value: reader.view(valueBytes), crc32c, wallMs, ...options };
 }
 

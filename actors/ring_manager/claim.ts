@@ -205,7 +205,9 @@ function assign(input: ClaimInput, copies: number, zones: readonly number[][], s
       }
     });
   }
-  if (flow.send(source, sink) !== partitions * copies) throw new Error("a partition has too few owners");
+  if (flow.send(source, sink) !== partitions * copies) {
+    throw new Error("cannot assign enough owners to every partition");
+  }
   const owners: number[][] = Array.from({ length: partitions }, () => []);
   for (const { partition, member, arc } of arcs) if (flow.carried(arc) === 1) owners[partition]!.push(member);
   return owners;

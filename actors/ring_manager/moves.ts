@@ -146,10 +146,13 @@ export function isStaying({ change }: Ring, id: NodeId): boolean {
 }
 
 /**
- * Returns the members that must copy a partition before its owners change. Usually these are the owners being added. If
- * the partition gets fewer owners, or an added owner is permanently lost, all surviving future owners must copy it. If
- * all future owners are lost but an old owner survives, the result is the lost owners that were to be added. They never
- * finish copying, so the move is blocked.
+ * Returns the members that must copy a partition before it switches to its new owners:
+ *
+ * - Usually only the added owners, because the others already have their copies.
+ * - If the list of owners shrinks, or an added owner is permanently lost: every new owner that is not lost. Otherwise
+ *   an acknowledged write may end up on too few of them.
+ * - If all new owners are lost but an old one is not: the added owners, although they can never copy. This blocks the
+ *   move on purpose, so that the last copy is not dropped.
  */
 export function receiversOf(ring: Ring, motion: Motion): NodeId[] {
   const { partition, phase, others } = motion;

@@ -21,7 +21,10 @@ import { ByteWriter } from "./byte_writer.ts";
 import { encodeUtf8 } from "./bytes.ts";
 import type { Flat, Same } from "./shape.ts";
 
-/** Writes and reads values of one type. If the value is a field of a {@link struct}, `flags` are the struct's flags. */
+/**
+ * Writes and reads values of one type. A {@link struct} passes `flags` to its fields: a number whose bits store the
+ * struct's boolean flags and say which of its optional fields are present.
+ */
 export interface Layout<T> {
   write(to: ByteWriter, value: T, flags?: number): void;
   /** Calls `from.fail` if the bytes are not valid. Byte arrays in the value share the memory of the input. */
@@ -130,7 +133,7 @@ export function variants<L extends readonly Layout<unknown>[]>(...layouts: L): L
       let code = 0;
       while (layouts[code]?.fits?.(value) === false) code++;
       if (code === layouts.length) {
-        throw new RangeError(`the protocol has no code for ${JSON.stringify(value)}`);
+        throw new RangeError(`cannot encode ${JSON.stringify(value)}: it fits none of the layout's variants`);
       }
       to.u8(code);
       layouts[code]!.write(to, value);

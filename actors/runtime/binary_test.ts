@@ -91,7 +91,7 @@ Deno.test("binary layouts: a value of a union type is encoded as the first varia
   assertBytes(layout, { object: new Uint8Array(0) }, [0]);
   assertBytes(layout, { object: null }, [1]);
   assertThrows(() => read(layout, [2]), LayoutError, "unknown code 2");
-  assertThrows(() => written(word<string>(["a", "b"]), "c"), RangeError, 'no code for "c"');
+  assertThrows(() => written(word<string>(["a", "b"]), "c"), RangeError, 'cannot encode "c"');
 });
 
 Deno.test("layouts: lists, byte arrays and placeholders for missing values are read as they were written", () => {

@@ -68,7 +68,12 @@ export class Link {
     try {
       const node = await greet(channel, null, core.version);
       const frame = await channel.receive();
-      if (!frame) throw new NetworkError("reset", channel.closed ?? "hung up after the handshake");
+      if (!frame) {
+        throw new NetworkError(
+          "reset",
+          channel.closed ?? "the node closed the connection after the handshake",
+        );
+      }
       channel.takeTurns();
       return new Link(address, channel, node, readMessage(ABOUT, frame), core.window());
     } catch (error) {
@@ -87,7 +92,10 @@ export class Link {
     return this.inFlight >= this.window.size;
   }
 
-  /** Returns how usable the node is. It counts as `silent` after `patienceBeats` periodic checks without an answer. */
+  /**
+   * Returns the node's rank in {@link FITNESS}: 0 is best, and higher is worse. The node counts as `silent` after
+   * `patienceBeats` periodic checks without an answer.
+   */
   fitness(nowMs: number, patienceBeats: number): number {
     if (this.about.refusing !== null) return FITNESS.refusing;
     const isQuiet = this.#quietBeats >= patienceBeats && this.channel.aliveAt <= this.#heardAt;

@@ -44,7 +44,9 @@ export function validateOptions({ nodes = 3, machines = nodes, seed, faults }: C
     throw new RangeError(`nodes: expected 1 to ${machines}, the number of machines, not ${nodes}`);
   }
   if (faults === undefined) return;
-  if (seed === undefined) throw new TypeError("faults need a simulation: set the option seed");
+  if (seed === undefined) {
+    throw new TypeError('faults can be injected only into a simulated cluster: set the option "seed"');
+  }
   if (!Array.isArray(faults)) {
     throw new TypeError("faults: expected a list of kinds of faults, or a list of faults with times");
   }

@@ -167,7 +167,7 @@ export class Session {
       if (!this.isLoggedIn) return new ReplyError("NOAUTH Authentication required.");
       if (this.user !== null && !this.server.options.access.isCurrent(this.user)) {
         this.isQuitting = true;
-        return new ReplyError("NOAUTH this user was changed or removed");
+        return new ReplyError("NOAUTH this user was changed or removed after logging in");
       }
     }
     if (call.command.isImmediate) return this.#run(call);

@@ -46,7 +46,9 @@ function combining(summary: string, combined: (a: Set<string>, b: Set<string>) =
       for (const key of keys) {
         const members = await new Collection(client, key, "set").all();
         for (const { name } of members) sizeBytes += name.length + ARGUMENT_OVERHEAD_BYTES;
-        if (sizeBytes > LIMITS.messageBytes) throw new ReplyError("ERR the sets are too large; use SSCAN");
+        if (sizeBytes > LIMITS.messageBytes) {
+          throw new ReplyError("ERR the sets are too large to combine; read them with SSCAN");
+        }
         const one = new Set(members.map(({ name }) => toHex(name)));
         result = result === null ? one : combined(result, one);
       }

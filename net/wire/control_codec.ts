@@ -42,7 +42,11 @@ export class ControlCodec {
     const now = this.now();
     const remainingMs = remaining(deadline, now);
     if (ask !== undefined) {
-      if (!shapes.reply) throw new RangeError(`${to.actor}.${kind} has no reply: send it with "tell"`);
+      if (!shapes.reply) {
+        throw new RangeError(
+          `the message ${to.actor}.${kind} never gets a reply: send it with "tell", not "ask"`,
+        );
+      }
       if (this.#asked.size >= LIMITS.asks) this.#forgetLate(now);
       if (this.#asked.size >= LIMITS.asks) return false;
     }

@@ -59,7 +59,10 @@ export class Frame extends ByteReader implements FrameHeader {
   number = 0;
   /** Milliseconds until the deadline; 0 if there is none. */
   remainingMs = 0;
-  /** The send time in the frame's header, always on the clock of the node that accepted the connection. */
+  /**
+   * The send time in the header, on the clock of the node that accepted the connection. The connecting side estimates
+   * that clock from the stamps that it receives (`sent_at.ts`), and sends 0 until it has an estimate.
+   */
   stamp = 0;
   /** The estimated time at which the frame was sent, converted to the local clock. */
   sentAt = 0;

@@ -126,7 +126,10 @@ export class FrameReader {
     const frame = this.#frame;
     frame.open(this.#bytes, at, end);
     if (frame.more && end - at + PREFIX_BYTES !== this.limitBytes) {
-      throw new WireError("bad-flags", "a frame announces that more parts follow, but it is not full");
+      throw new WireError(
+        "bad-flags",
+        "only the last frame of a message may be below the maximum frame size",
+      );
     }
     return frame;
   }

@@ -81,7 +81,10 @@ export async function identify(
   try {
     const facts = await greet(channel, null);
     if (parseAddress(facts.address) !== null) return facts;
-    throw new NetworkError("failed", `the node at ${address} reports a wrong address: ${facts.address}`);
+    throw new NetworkError(
+      "failed",
+      `the node at ${address} advertises an address that is not host:port: ${facts.address}`,
+    );
   } finally {
     channel.close("this side only wanted to know which node this is");
   }
@@ -96,6 +99,6 @@ function explain(error: unknown): never {
   if (!(error instanceof WireError) || error.code !== "bad-length") throw error;
   throw new NetworkError(
     "failed",
-    `this is not a denamo node, or it is its port for HTTP or Redis (${error.message})`,
+    `this is not a denamo node, or it is a node's HTTP or Redis port (${error.message})`,
   );
 }

@@ -84,7 +84,7 @@ Deno.test("real sockets: connect explains that a port is closed, or that a web s
   const { port } = server.addr;
   assertMatch(
     await refusal(port),
-    /this is not a denamo node, or it is its port for HTTP or Redis \(bad-length/,
+    /this is not a denamo node, or it is a node's HTTP or Redis port \(bad-length/,
   );
   await server.shutdown();
   assertMatch(await refusal(port), /refused/);

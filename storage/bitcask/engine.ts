@@ -296,7 +296,7 @@ class BitcaskEngine implements Engine, Cleanable {
     if (lost > 0) {
       this.#hints.distrust(segment);
       const path = journal.pathOf(segment);
-      throw new EngineError("corrupt", `${path} cannot be cleaned up: ${lost} of its records are damaged`);
+      throw new EngineError("corrupt", `cannot compact ${path}: ${lost} of its live records are damaged`);
     }
     if (this.#id.segment !== segment) return;
     this.#id = appendStoreId(journal, this.#id.bytes);

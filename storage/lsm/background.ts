@@ -123,7 +123,10 @@ export class Background {
     const lost = lostPartitions(tree.version, salvaged);
     if (lost.length > 0 && !await onLoss(lost)) {
       tree.discard(added.map(({ table }) => table.number));
-      throw new EngineError("io", "could not save which partitions have lost data; nothing was changed");
+      throw new EngineError(
+        "io",
+        "damaged tables were not repaired: could not save which partitions have lost data",
+      );
     }
     quarantine(tree, removed);
     await tree.commit({ removed, added });

@@ -67,7 +67,7 @@ export async function openManifest(
     if (replay.gapAfter !== null) {
       throw new EngineError(
         "corrupt",
-        `${directory}: edits after number ${replay.gapAfter} are missing, so the current tables are unknown; ` +
+        `${directory}: edits after number ${replay.gapAfter} are missing, so the list of SSTables is unknown; ` +
           `nothing was changed. Restore ${options.directory} from a backup, or move it away: the node then fetches ` +
           "its data from the other members",
       );
