@@ -59,7 +59,10 @@ for (const engine of ENGINES) {
           await until(async () => (await statusOf(stage)).connections.peers === 2);
           const through = await cluster.connect({ to: [VICTIM] });
           for (let n = 0; n < 10; n++) assertEquals((await through.get(`k${n}`)).texts(), [`v${n}`]);
-          const error = await failureOf(through.put(`new${run}`, "y".repeat(500), { w: 3, timeoutMs: 500 }));
+          // The reserve is given out in blocks of 4 KiB, so a smaller value may fit into the rest of a block.
+          const error = await failureOf(
+            through.put(`new${run}`, "y".repeat(5 * KIB), { w: 3, timeoutMs: 500 }),
+          );
           assert(["quorum-unmet", "timeout"].includes(error.code), error.code);
           assertMatch((await statusOf(stage)).state, /^full: /);
           await through.put("others", `${run}`);
