@@ -17,7 +17,7 @@ import type { Gossip } from "../../../actors/gossiper/rumour.ts";
 import type { NodeId } from "../../../actors/objects/ids.ts";
 import { mayDrop } from "../../../actors/replica_store/ownership.ts";
 import { type Bug, ONE_OF_TWO, SHORT_MS } from "./bug.ts";
-import { changing, founded, putBack } from "./timetable.ts";
+import { changing, founded } from "./timetable.ts";
 
 /** Ignores rumours about nodes that it does not consider alive. So it never takes back a suspicion. */
 class Grudge extends Membership {
@@ -52,7 +52,7 @@ export const RING_BUGS: readonly Bug[] = [
     name: "an older ring is accepted",
     breaks:
       "a node uses the ring that it received last, not the newest (riak_core merged rings by the second)",
-    plan: { faults: ["join"], nodes: 4, adjust: putBack },
+    plan: { ...OPERATORS, from: 4 },
     plant: () => ({
       cores: {
         gossiper: { isBehind: (theirs, own) => theirs.epoch > own.epoch },

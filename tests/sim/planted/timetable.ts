@@ -52,11 +52,6 @@ export function founded(plan: Plan, fromMs = FOUNDING_MS): Plan {
   return withFaults({ ...plan, members, clients, faults: others }, joins);
 }
 
-/** All nodes join at the beginning. Later the disk of an early member is restored to its state before the joins. */
-export function putBack(plan: Plan): Plan {
-  return withFaults(founded(plan), [fault("kill", 1, 20, 10), fault("restore", 1, 9_000, 100)]);
-}
-
 /** All faults hit the same node. Clients have a long timeout. */
 export function oneVictim(plan: Plan): Plan {
   const faults = plan.faults.map((one) => ({ ...one, nodes: [plan.seed % plan.nodes] }));
