@@ -7,10 +7,9 @@
  * crash on either side could lose it. The handoff saves no state, so after a crash it sends some hints again. That does
  * no harm (FAULTS 59).
  *
- * A hint is also deleted if its recipients refuse it because it may be older than a garbage-collected tombstone. This
- * loses no write, because tombstones are collected only after all older hints were delivered
- * (`actors/repair/collector.ts`). The hint exists again only because this node's directory was restored from an old
- * copy.
+ * If this node's directory is restored from an old copy, hints that were delivered come back. Such a hint may be
+ * older than a garbage-collected tombstone. Then its recipients refuse it, and it is deleted. This loses no write,
+ * because tombstones are collected only after all older hints were delivered (`actors/repair/collector.ts`).
  *
  * If the target no longer owns the partition, the hint goes to all current owners. If some of them are away, a separate
  * hint is kept for each of them, and the original hint is deleted.

@@ -48,7 +48,7 @@ export interface OwnerObjects extends Pick<Objects, "entries" | "done"> {
 
 const MOST_AT_ONCE = 16;
 
-/** Whether an owner's copy of a partition was complete while it answered: test reads `before` and `after` succeeded. */
+/** Whether an owner's copy stayed complete. It was read before and after the listing; an incomplete copy refuses. */
 function isComplete(before: ReadAnswer, after: ReadAnswer): boolean {
   return before.ok && after.ok;
 }

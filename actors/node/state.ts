@@ -57,7 +57,7 @@ export class NodeState {
   /** Why the node does not serve normally, for example `draining`; null if it does. */
   condition: string | null = null;
   readonly trust: TrustKeeper;
-  /** The boot ids of this node's earlier starts that its journal lacks, while they are saved. Members report them. */
+  /** Members may report starts that this node forgot in a restore. These boot ids are being saved right now. */
   readonly learning = new Set<string>();
   /** Remembers each start of the other nodes. A node that has forgotten a start runs on an older copy of its disk. */
   readonly starts: Starts;

@@ -45,6 +45,9 @@
  * The list has a maximum length (`LIMITS.replacedRequests`), and is removed when no node has an older copy of the
  * object (`history.ts`). If a retry arrives after its id was removed from the list, its value becomes a sibling. So
  * clients may see an old value again, but no value is lost.
+ *
+ * Known fault: these rules assume that all attempts of a write have the same context. But each attempt of a `set` reads
+ * a new one. So two writes can replace each other, and then both are removed (`object_test.ts`, "known fault").
  */
 
 import { crc32c } from "../runtime/crc32c.ts";

@@ -281,6 +281,17 @@ Deno.test("merge: if two replicas applied the same two writes in opposite order,
   assertEquals(dotsOf(merge(inTurn(A, 1, 2), inTurn(B, 2, 1))), ["a2", "b2"]);
 });
 
+// This test records a fault, and not the wanted behaviour: write 1 or write 2 should survive. The fault cannot occur if
+// the client fetches the context once and sends it with every attempt, but that costs each `set` a second round trip.
+Deno.test("known fault: if two retried writes overwrite each other, a third sibling removes both (seed 9903377)", () => {
+  const inTurn = (actor: string, first: number, second: number) => {
+    const object = created(null, write(first, at(actor, 1)));
+    return created(object, write(second, at(actor, 2), { context: object.clock }));
+  };
+  const both = merge(inTurn(A, 1, 2), inTurn(B, 2, 1));
+  assertEquals(dotsOf(merge(both, created(null, write(3, at(C, 1))))), ["c1"]);
+});
+
 Deno.test("includes(a, b): it is false if merging b into a would add clock entries or remove a sibling", () => {
   const one = created(null, write(1, at(A, 1)));
   const two = created(one, write(2, at(A, 2)));

@@ -23,7 +23,7 @@ export const ITEM_TYPES = {
   sortedSet: 3,
 } as const;
 
-/** The name of a type of items. */
+/** The kind of collection that a key holds, for example a Redis `hash` or `set`. */
 export type ItemType = keyof typeof ITEM_TYPES;
 
 const SPECIAL = 0xff;
