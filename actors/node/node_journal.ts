@@ -79,7 +79,7 @@ export async function openNodeJournal(options: NodeJournalOptions): Promise<Node
     facts.set(IDENTITY, identity).set(START_NUMBER, bytesOf(u64, startNumber)).set(BOOTS, boots);
     const birth = journal.birthMs === null ? null : encodeUtf8(String(journal.birthMs));
     if (startNumber === 1 && birth !== null) facts.set(BIRTH, birth);
-    // Append all values again. Then each is in two places, and damage in one place cannot destroy it.
+    // Write each of the node's settings and ids to the journal again, so that damage in one place cannot destroy it.
     for (const fact of facts) journal.append(FACT_RECORD, encodeFact(fact));
     await journal.sync();
     return new NodeJournal(journal, facts, birth);

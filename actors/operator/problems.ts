@@ -364,7 +364,7 @@ function canChangeMembers(facts: Facts): boolean {
   return facts.ring.members.filter(({ id }) => mayVote(facts, id)).length >= majority(facts.ring);
 }
 
-/** Whether so many members have lost their vote that the others are no majority, even if they are all up. */
+/** Whether a ring change can get no majority, because too many members were restored and may no longer vote on it. */
 function needsRestoredVotes(facts: Facts): boolean {
   const { members } = facts.ring;
   return members.length > 1 &&

@@ -57,7 +57,7 @@ async function resolved(
 
 const COLLECTED: Standing = { ...WELL, sealed: 1 };
 
-Deno.test("refiller: a copy that may hold deleted values is dropped if another owner is complete, and merged if none is", async () => {
+Deno.test("refiller: a copy that may hold deleted values is merged if another owner has lost data, and is otherwise dropped", async () => {
   const outdated = [0, 1, 2];
   const lossy: Standing = { isSerious: true, incomplete: [2], sealed: 0 };
   const dropped = (partition: number) => ["resolve", { partition, isRebuilt: true }];

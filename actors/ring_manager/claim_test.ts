@@ -194,7 +194,7 @@ Deno.test("placement: the result is optimal for up to 256 partitions, 20 members
   });
 });
 
-Deno.test("placement: after a join, a departure or a new weight, no better assignment of the partitions exists", () => {
+Deno.test("placement: after a join, a departure or a new weight, no other assignment is more even or moves fewer partitions", () => {
   for (const zones of [1, 3, 5, 20]) {
     const all = membersOf(Array.from({ length: 21 }, (_, i) => [i % zones, 1] as const));
     const before = all.slice(1);

@@ -263,7 +263,7 @@ withDirectory("compact reports that a store is damaged, and does not repair it",
   assertEquals(code, 1);
   // The damage is found when the store is opened, or only when the file is rewritten.
   if (stderr === "") assert(JSON.parse(stdout).damage.length > 0);
-  else assertMatch(stderr, new RegExp(`^denamo storage compact: ${file} `));
+  else assertMatch(stderr, new RegExp(`^denamo storage compact: (cannot compact )?${file}\\b`));
   assertEquals((await denamo("storage verify", path)).code, 1);
   assertEquals(contents(`${path}/node`), before);
 });

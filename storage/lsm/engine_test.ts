@@ -1056,7 +1056,7 @@ Deno.test("lsm: a write that fails during a flush causes no unhandled rejection 
   assert(engine.stats().refusing?.startsWith("poisoned"));
 });
 
-Deno.test("FAULTS 42: opening detects that a file contains the wrong table, even if the checksum seed and the size match", async () => {
+Deno.test("FAULTS 42: opening detects that a file contains the wrong table, even if its checksums are valid and its size is right", async () => {
   const world = simulatedWorld(1);
   const { tree, damage } = await world.settle(openTree({ ...world.place(), ...TINY }));
   const engine = new LsmEngine(tree, damage);
