@@ -248,7 +248,7 @@ Deno.test("put: a retry fails and creates no second version if the only replica 
   assertEquals(created, []);
 });
 
-Deno.test("put: if all other replicas are disconnected, a retry waits for the local replica, and continues if the first attempt is stored there", () => {
+Deno.test("put: if all other replicas are disconnected, a client's retry does not fail while the local replica may still hold the first attempt", () => {
   const { put, said, world } = begin(ALL, { again: true, requestId: REQUEST });
   put.onPeerLost(OTHERS[0]!);
   put.onPeerLost(OTHERS[1]!);

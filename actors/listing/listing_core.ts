@@ -48,7 +48,7 @@ export interface OwnerObjects extends Pick<Objects, "entries" | "done"> {
 
 const MOST_AT_ONCE = 16;
 
-/** Whether an owner's copy stayed complete. It was read before and after the listing; an incomplete copy refuses. */
+/** Whether a replica lacked no data during a listing. If it lacks data, a read before or after the listing fails. */
 function isComplete(before: ReadAnswer, after: ReadAnswer): boolean {
   return before.ok && after.ok;
 }

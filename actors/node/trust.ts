@@ -86,7 +86,7 @@ export interface PlaceInRing {
 
 /** The facts that show whether a node's data directory is up to date. They are collected from the node's start on. */
 export interface Evidence extends SavedTrust, PlaceInRing {
-  /** Whether the data directory was moved or restored. Cleared when the acceptance by all members is saved. */
+  /** Whether the data directory was moved or restored. False again once all members have checked it. */
   readonly isCopy: boolean;
   /** Whether the node was the only member at its start. Then no other node can tell that its directory is outdated. */
   readonly wasAlone: boolean;
@@ -114,7 +114,7 @@ export type TrustEvent =
   | { readonly kind: "missedRound" }
   /** An operator lets the node vote on rings again. `actors/operator/restore_votes.ts` explains when this is safe. */
   | { readonly kind: "voteRestored" }
-  /** The store has checked all its partitions: when it opened, or after the directory turned out to be older. */
+  /** The store reports which data it may lack or hold in a stale form: when it opens, and after a disk rollback. */
   | StoreTrust & { readonly kind: "storeChecked" }
   /** The store has lost records. */
   | { readonly kind: "lostWrites" }
@@ -123,7 +123,10 @@ export type TrustEvent =
   /** The store has a new list of the partitions that may be outdated. */
   | { readonly kind: "outdated"; readonly partitions: readonly number[] };
 
-/** Returns a starting node's evidence. `hasRounds`: the journal has this cluster's rounds of tombstone collection. */
+/**
+ * Returns what a starting node knows about the state of its data directory. `hasRounds`: the node has saved how far
+ * this cluster has come in collecting tombstones.
+ */
 export function atStart(
   saved: SavedTrust,
   { hasRounds, ...found }: PlaceInRing & { readonly isCopy: boolean; readonly hasRounds: boolean },
@@ -133,7 +136,7 @@ export function atStart(
   return { ...saved, ...found, rounds, wasAlone, acceptedBy: [], hasComparedRounds: false };
 }
 
-/** Returns the {@link Evidence} updated with an event. A frequent event that changes nothing returns `known` itself. */
+/** Applies an event to what a node knows about its directory. A frequent event without news returns `known` itself. */
 export function after(known: Evidence, event: TrustEvent): Evidence {
   // The directory may be an older copy. Ignore the store's reports of repairs until it has checked all its partitions.
   const isStoreBehind = known.outdated === "all";

@@ -32,8 +32,9 @@ export class TrustKeeper {
   }
 
   /**
-   * Updates `now` after an event. Resolves when the update and the values in `alongside` are durable. If the journal
-   * fails, the promise rejects, and the next event repeats the write. So a caller may ignore the promise.
+   * Records an event that changes how far the node may rely on its directory, and saves the result. `alongside` are
+   * other journal entries for the same record. If the journal fails, the promise rejects, and the next event repeats
+   * the write. So a caller may ignore the promise.
    */
   note(event: TrustEvent, alongside: readonly Fact[] = []): Promise<void> {
     const before = this.#evidence;

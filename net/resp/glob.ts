@@ -45,7 +45,7 @@ function after(pattern: Uint8Array, at: number, byte: number): number {
   return pattern[at] === byte ? at + 1 : 0;
 }
 
-/** Like {@link after}, for a class such as `[a-z]`; `at` is the position after `[`. The last `]` may be missing. */
+/** Matches a byte against a class such as `[a-z]`, from after `[`. Returns the position after the class, or 0. */
 function afterClass(pattern: Uint8Array, at: number, byte: number): number {
   const isNegated = pattern[at] === CARET;
   if (isNegated) at++;

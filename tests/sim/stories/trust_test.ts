@@ -5,6 +5,10 @@ import { assertEquals } from "../../../actors/runtime/testing/assert.ts";
 import { machine, onStage, statusOf } from "../stage.ts";
 import { isAtRest } from "./under_load.ts";
 
+function refuseJournalWrites(operation: string, path: string): void {
+  if (operation === "write" && path.includes("/node/")) throw new DiskError("io", path, "planted");
+}
+
 Deno.test("a node that was cut off at its start serves as soon as it connects, even if gossip is rare", () =>
   onStage({ nodes: 3, node: { heartbeat: { interval: 60_000 } } }, async ({ cluster, sleep, world }) => {
     const client = await cluster.connect({ to: [0] });
@@ -48,11 +52,38 @@ Deno.test("a crashed replica store with undamaged data restarts and serves reads
     await client.put("k", "v", { w: 3 });
     await sleep(2_000);
     const disk = world.disk(machine(1));
-    disk.beforeEach = (operation, path) => {
-      if (operation === "write" && path.includes("/node/")) throw new DiskError("io", path, "planted");
-    };
+    disk.beforeEach = refuseJournalWrites;
     cluster.node(1).crash("replica_store");
     await sleep(30_000);
     assertEquals((await client.get("k", { r: 3 })).texts(), ["v"]);
     disk.beforeEach = null;
+  }));
+
+Deno.test("if only a node that has left knows the last ring, one more start of it frees the others (seed 9905551)", () =>
+  onStage({ nodes: 3, node: { quorum: { n: 2, r: 1, w: 2 } } }, async (stage) => {
+    const { cluster, sleep, until, world } = stage;
+    await (await cluster.connect()).put("k", "v");
+    cluster.kill(1);
+    const copy = world.disk(machine(1)).snapshot();
+    await cluster.start(1);
+    await sleep(3_000);
+    const { terminated } = cluster.node(2);
+    await (await cluster.connect({ to: [2] })).admin("leave", {});
+    await until(async () => {
+      const { moves } = await statusOf(stage, 0);
+      return moves?.copying === 0 && moves.settling === 0;
+    });
+    // Node 0 cannot save the ring that ends the leave, and node 1 forgets this ring.
+    const disk = world.disk(machine(0));
+    disk.beforeEach = refuseJournalWrites;
+    await terminated;
+    for (const index of [0, 1]) cluster.kill(index);
+    disk.beforeEach = null;
+    world.disk(machine(1)).restore(copy);
+    for (const index of [0, 1]) await cluster.start(index);
+    await sleep(30_000);
+    assertEquals((await statusOf(stage, 0)).state, "moving");
+    await cluster.start(2);
+    for (const index of [0, 1]) await until(async () => (await statusOf(stage, index)).state === "serving");
+    assertEquals((await (await cluster.connect({ to: [0] })).get("k", { r: 2 })).texts(), ["v"]);
   }));
