@@ -16,7 +16,7 @@ import { didYouMean } from "../net/client/suggest.ts";
 
 export const MIB = 1024 * 1024;
 
-/** A field without a default value. The help text shows `shown` instead of a default. */
+/** Declares a setting that has no default value. The help text prints `shown` in place of a default. */
 function unset<T>(kind: kind.Kind<T>, shown: string, help: string): Flag<T | undefined> {
   return { ...optional(kind, help), shown };
 }
@@ -181,7 +181,7 @@ function isLink(name: string, text: string): boolean {
   return LINK_NAME.test(name) || LINK_ENDS.test(name) && LINK_VALUE.test(text);
 }
 
-/** Returns the text of a variable without the spaces, line ends and quotes that other tools leave around it. */
+/** Returns an environment variable's value without surrounding spaces, line ends and quotes. */
 export function bareText(text: string): string {
   const trimmed = text.trim();
   return /^(["']).*\1$/s.test(trimmed) && trimmed.length > 1 ? trimmed.slice(1, -1).trim() : trimmed;

@@ -24,7 +24,7 @@ export interface ExportedName {
 
 export type ExportedKey = ReturnType<typeof readLine>;
 
-/** Returns the line for a key or an item, without a line end. */
+/** Formats a key or an item, with its values, as one JSON line of an export file. Adds no line break. */
 export function lineOf(
   { key, item }: ExportedName,
   { values, expiresMs, writtenMs, contentTypes }: GetResult,

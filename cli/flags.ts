@@ -9,7 +9,7 @@ export interface Flag<T> {
   readonly help: string;
   /** The text that help shows as the default. */
   readonly shown?: string;
-  /** The value if the flag is not given; null if the flag is required. */
+  /** Holds the default value, which is used if the flag is not given. Null if the flag is required. */
   readonly absent: { readonly value: T } | null;
 }
 

@@ -64,7 +64,7 @@ function readUser(content: string, source: string): ConnectOptions {
   }
 }
 
-/** @throws {Error} if a file cannot be read, or if it contains a secret that other users can read */
+/** Read the node's secrets and HTTP certificates. Throws if a file is unreadable, or other users can read a secret. */
 export function nodeKeysFrom(terminal: Terminal, config: Config): NodeKeys {
   const secrets = secretsFrom(terminal, config["secret.path"]);
   const { "http.port": port, "http.certificate": certificate, "http.key": key } = config;

@@ -66,7 +66,7 @@ export class LocalNode {
     });
   }
 
-  /** Resolves when the node prints that it is serving. The port is not probed, because another program may use it. */
+  /** Resolves when the node prints that it is serving. An open port would prove nothing: another program may own it. */
   async ready(): Promise<void> {
     const deadline = performance.now() + PATIENCE_MS;
     while (!this.#isServing) {
@@ -120,7 +120,7 @@ export function invocation(
   return npx ? `npx -y deno@${Deno.version.deno} task denamo` : "deno task denamo";
 }
 
-/** Replace the leading `denamo` in a command by the way this user runs denamo, such as `deno task denamo`. */
+/** Replace the leading `denamo` in a command with what this user types to run denamo, such as `deno task denamo`. */
 export function typed(command: string): string {
   return command.replace(/^denamo\b/, () => invocation());
 }
@@ -177,7 +177,7 @@ export async function settled(
   };
   for (const node of nodes) {
     while (node.isRunning) {
-      // Retry a failed request. The node may be stopping: its port is then closed, but its process still runs.
+      // Retry a failed request as long as the node's process runs.
       const problem = await problemAt(node.address).catch(reasonOf);
       if (problem === null) break;
       if (performance.now() > deadline) throw new Error(`${node.name} is not ready: ${problem}`);

@@ -10,7 +10,7 @@ export type NodeClient = Pick<
   | ("submitGet" | "submitPut")
 >;
 
-/** If the credentials are unreadable, the error message ends with the node's address and this text. */
+/** The last words of the error message for a node that was not contacted because the credentials are unreadable. */
 export const NOT_ASKED = "was not contacted";
 
 export async function connectTo(

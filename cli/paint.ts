@@ -15,7 +15,7 @@ export function paint(coloured: boolean) {
     red: style(31),
     bold: style(1),
     dim: style(2),
-    /** One of a few distinct colours, so that each node has its own. */
+    /** Gives `text` the colour number `index` of a small palette. Used to show each node in its own colour. */
     nth: (index: number, text: string) => style(HUES[index % HUES.length]!)(text),
   };
 }

@@ -28,7 +28,7 @@ export class RealTerminal {
   readonly watched: boolean = Deno.stderr.isTerminal();
   /** Whether to use colours: standard output is a terminal, and `NO_COLOR` is not set. */
   readonly coloured: boolean = this.interactive && !Deno.noColor;
-  /** Whether the reader of standard output has closed it. Then more output is useless. */
+  /** Whether the program that reads standard output has closed the pipe, so that further output is useless. */
   abandoned = false;
   readonly #stdout: Stream;
   readonly #stderr: Stream;
@@ -111,7 +111,7 @@ export class RealTerminal {
     return textOf(Deno.readFileSync(path));
   }
 
-  /** Read a long text file; `-` is standard input. Throws a {@link CommandError} when it cannot be opened. */
+  /** Open a text file to read it line by line; `-` is standard input. Throws a {@link CommandError} on failure. */
   readLines(path: string): Lines {
     if (path === "-") return new Lines(Deno.stdin.readable, null);
     try {
@@ -123,7 +123,7 @@ export class RealTerminal {
     }
   }
 
-  /** Create a file for a long text. Throws a {@link CommandError} if it exists, or cannot be created. */
+  /** Create a file to be written piece by piece. Throws a {@link CommandError} if it exists or cannot be created. */
   createFile(path: string): NewFile {
     if (this.hasFile(path)) throw new CommandError(`${path} exists: remove it first`, EXIT.usage);
     try {

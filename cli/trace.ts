@@ -73,7 +73,7 @@ export function waterfall(paint: Paint, spans: readonly Span[]): string {
   const wholeMs = Math.max(...roots.map(({ startMs, durationMs }) => startMs + durationMs)) - first;
   const scale = BAR_COLUMNS / Math.max(wholeMs, 0.001);
   const rows: string[][] = [];
-  /** The lines below each row. They are not cells of the table, because they would widen its first column. */
+  /** For each table row, the lines with its span's attributes and error. As cells, they would widen the table. */
   const below: string[][] = [];
   /** Add table rows for a span and its children. `clockMs` shifts the span's start to correct for clock skew. */
   const add = (span: Span, depth: number, parent: Span | null, clockMs: number) => {

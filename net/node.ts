@@ -191,7 +191,7 @@ function exportOf(
   return new TraceExport({ endpoint, tracer, network, clock, log });
 }
 
-/** Returns a node's replaceable functions, with a test's overrides applied. Throws if an override is unknown. */
+/** Returns the node functions that tests may replace, with `replaced` applied. Throws if a name is unknown. */
 function coresWith(replaced: Omit<NodeCores, "version">): typeof CORES {
   const cores: Record<string, object> = { ...CORES };
   for (const [part, functions] of Object.entries(replaced)) {

@@ -41,7 +41,7 @@ import type { ContextSeal } from "./native/context_seal.ts";
 
 export type { PutTerms };
 
-/** Returns a failure if the key is invalid or the user may not access it; else null. `user` is null without logins. */
+/** Returns a failure if the key is invalid or forbidden to the user; else null. `user` is null if logins are off. */
 export function refusalOf(user: User | null, role: Role, key: Uint8Array): Failure | null {
   const failure = validateKey(key);
   if (failure !== null || user === null || mayDo(user, role, clientKeyOf(key))) return failure;
@@ -83,7 +83,7 @@ export const BAD_CONTEXT: Failure = definitely(
 export class Requests {
   /** The node is stopping, and new requests are refused. */
   isDraining = false;
-  /** The coordinator's client. The port's actor must pass it all `answer` messages, and call its `sweep` regularly. */
+  /** Sends requests to the coordinator. The port's actor must pass it all `answer` messages, and call `sweep` on it. */
   readonly coordinator: CoordinatorClient;
   readonly #lister: Ref<KeyListerProtocol>;
   readonly #lead: Ref<LeadProtocol>;
@@ -112,7 +112,7 @@ export class Requests {
     else this.#reads.run(key, (done) => this.coordinator.submitGet(key, NO_TERMS, done), true, answer);
   }
 
-  /** Read a key. The context in the answer is signed, so that the client cannot forge it. */
+  /** Read a key. The causal context in the answer is signed, so that the client cannot forge it. */
   async get(user: User | null, key: Uint8Array, terms?: GetTerms): Promise<GetOutcome> {
     const outcome = await new Promise<GetOutcome>((done) => this.submitGet(user, key, terms, done));
     return outcome.ok ? this.seal.sealed(outcome) : outcome;

@@ -83,7 +83,7 @@ export function outsideOf(materials: Materials, ports: Ports): Outside {
           end(state, system, `${duplicate(state)}, as member ${member} reports`);
         }
         if (forgotten !== null) void onForgotten(materials, forgotten);
-        // A node that was removed from the cluster while it was down learns of this only when a member refuses it.
+        // A node that was removed from the cluster while it was down finds out when a member refuses its connection.
         if (code === "removed") onRemoved(materials, isLeaving(state.ring, facts.nodeId));
         if (event === "connected") {
           void state.trust.note({ kind: "accepted", member });

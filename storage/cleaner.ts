@@ -78,7 +78,7 @@ export class Cleaner {
     this.#start(this.#cleanWhileWorthwhile());
   }
 
-  /** See `Engine.compact`. */
+  /** Clean the log now, to free as much disk space as possible; see `Engine.compact`. */
   async compact(onProgress: (fraction: number) => void = () => {}): Promise<void> {
     while (this.#running) await this.#running;
     const compacting = this.#compact(onProgress);

@@ -50,7 +50,7 @@ export interface ScanOptions {
   readonly limit: number;
   /** Largest size of a page: its keys and records together. The first entry is returned even if it is larger. */
   readonly limitBytes: number;
-  /** Called for damage in a file. The scan then leaves out the keys that may be affected. Default: the scan fails. */
+  /** If set, a scan reports damage to this callback and skips the affected keys. Otherwise damage fails the scan. */
   readonly onDamaged?: (error: EngineError) => void;
 }
 
@@ -153,9 +153,8 @@ export interface Pace {
 /** A store of records. It has a single owner: two actors never share an engine. */
 export interface Engine {
   /**
-   * The store's id: 16 random bytes as 32 hex digits. Null if the engine keeps nothing on disk. The store gets a new id
-   * if opening it reveals lost data. So a caller that saved the id can detect missing, replaced or damaged files: the
-   * id no longer matches.
+   * The store's id: 16 random bytes as 32 hex digits. Null if the engine keeps nothing on disk. The id changes if
+   * opening the store reveals lost data. A caller can compare it with a saved id to detect lost or replaced files.
    */
   readonly storeId: string | null;
   /**

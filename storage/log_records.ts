@@ -18,7 +18,7 @@ export const STORE_ID_RECORD = 3;
 
 export const STORE_ID_BYTES = 16;
 export const CHANGE_HEADER_BYTES = 8;
-/** If a change removes its key, the header has this value instead of the length of the record. */
+/** The value of the length field in the header of a change that removes its key. */
 export const REMOVED = 0xffffffff;
 
 /** Buffers for the headers of changes. Later calls reuse them, because `Journal.append` copies the bytes. */
@@ -78,14 +78,14 @@ export function replayRecord({ type, payload, segment }: JournalRecord, keys: Re
     at = change.end;
   }
   for (const { partition, key, record } of changes) {
-    // Copy large records, because the key index keeps them without a copy, and the caller reuses `payload`.
+    // Copy large records here: `keys.apply` copies only small ones, and the caller will overwrite `payload`.
     const isLarge = record !== null && record.length >= LARGE_BYTES;
     keys.apply({ partition, key, record: isLarge ? record.slice() : record }, segment);
   }
   return true;
 }
 
-/** The id of a store; see `Engine.storeId`. */
+/** The random id of a store (`Engine.storeId`), and the place in the log where it is recorded. */
 export interface StoreId {
   readonly bytes: Uint8Array;
   /** The newest log segment in which the id is recorded. */

@@ -158,7 +158,7 @@ class Exchange {
     return this.context.ref<AccessProtocol>({ node, actor: "access" });
   }
 
-  /** Compares the table of users with those of some other members. Does nothing if the table is empty. */
+  /** Compares this node's user accounts with those of a few other members. Does nothing if this node has none. */
   async compare(): Promise<void> {
     if (this.table.users.size === 0) return;
     const { node, members } = this.table.options;

@@ -11,7 +11,7 @@ export type UserChange = {
   readonly password: string | null;
 };
 
-/** The result of a change. After a failure, `definite` says whether it is certain that nothing was changed. */
+/** The result of changing a user. After a failure, `definite` is true if it is certain that nothing was changed. */
 export type UserOutcome =
   | { readonly ok: true }
   | { readonly ok: false; readonly code: string; readonly message: string; readonly definite: boolean };
@@ -33,12 +33,12 @@ const users: Shape<Uint8Array> = (value, path) => {
 };
 
 export const ACCESS_MESSAGES = {
-  /** Return this member's table of users, or null if its checksum equals the sender's checksum `digest`. */
+  /** Return this member's table of users; null if the table's checksum equals `digest`, the sender's checksum. */
   read: {
     body: record({ digest: nullable(integer(0, 0xffff_ffff)) }),
     reply: record({ users: nullable(users) }),
   },
-  /** Merge newer user records into this member's table of users. `isSaved`: the merged table is durable. */
+  /** Merge newer user records into this member's table of users. The reply says whether the result is durable. */
   write: { body: record({ users }), reply: record({ isSaved: flag }) },
 };
 

@@ -16,10 +16,10 @@ export type Role = "read" | "write" | "admin";
 /** Each role includes the rights of the roles before it. */
 export const ROLES: readonly Role[] = ["read", "write", "admin"];
 
-/** A user, who may have been removed. */
+/** The record of a user. A removed user keeps a record, with the role null. */
 export type User = {
   readonly name: string;
-  /** Null if the user was removed. */
+  /** The user's rights. Null if the user was removed. */
   readonly role: Role | null;
   /** The user may only use keys that begin with one of these prefixes. Empty: all keys. */
   readonly prefixes: readonly string[];
@@ -33,7 +33,7 @@ export type User = {
 
 export type Users = ReadonlyMap<string, User>;
 
-/** The most users that a cluster can have, including removed ones. */
+/** The maximum number of users in a cluster, including removed users. */
 export const MOST_USERS = 10_000;
 export const MOST_PREFIXES = 16;
 

@@ -47,7 +47,7 @@ export interface CoordinatorOptions {
   readonly conflicts: ConflictPolicy;
   /** The time that the members agree on, in milliseconds since the Unix epoch; null while it is unknown. */
   readonly wallMs: () => number | null;
-  /** Called when the number of reachable members changes. If `reached` < `needed`, reads and writes here fail. */
+  /** Called when the number of reachable members changes. `needed` is the smaller of the quorums R and W. */
   readonly onReach: (reached: number, needed: number) => void;
   /**
    * Tombstones are garbage-collected in numbered rounds. This node refuses objects that were read or created before the
@@ -316,7 +316,7 @@ export class Coordinator {
     return undefined;
   }
 
-  /** Returns the replica's answer, or `unavailable` if its object could bring back a deleted value (`isStale`). */
+  /** Returns a replica's answer to a read, or `unavailable` if the answer may contain an already deleted value. */
   #fresh(answer: ReadAnswer): ReadAnswer {
     if (!("object" in answer) || answer.object === null) return answer;
     const isStale = this.nodes.core.isStale(answer.stamp ?? 0, this.options.collection.sealed);

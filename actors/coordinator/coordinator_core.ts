@@ -9,7 +9,7 @@ import { expiry, WriteQuorum } from "./write_quorum.ts";
 export const COORDINATOR_CORE = {
   partitionOf,
   preferenceList,
-  /** A moving partition has old and new owners. Returns the group that gets writes but does not serve reads. */
+  /** While a partition moves, returns those of its owners (old or new) that get writes but do not serve reads. */
   othersOf: (...of: Parameters<typeof ownersOf>): ReturnType<typeof ownersOf>["others"] =>
     ownersOf(...of).others,
   nextCoordinator,

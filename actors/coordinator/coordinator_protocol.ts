@@ -157,7 +157,7 @@ export const putBody = struct({
   sloppy,
   /** Whether another coordinator forwarded the write to this node. If so, this node does not forward it again. */
   forwarded: flag(4),
-  /** Whether the receiver of a forwarded write acts as a stand-in: it creates the version without owning the key. */
+  /** Whether the receiver must create the new version as a stand-in, although it does not own the key. */
   asStandIn: option(32),
   /**
    * Whether the write replaces every write that was acknowledged before it. To do this, the coordinator asks R replicas
@@ -166,8 +166,8 @@ export const putBody = struct({
    */
   replace: option(256),
   /**
-   * Whether this write was sent to another node before, which did not answer but may have executed it. If true, the
-   * coordinator first asks R replicas for the request id, and creates a new version only if none of them has it.
+   * Whether this is a retry of a write that another node may have executed. If so, the coordinator first asks R
+   * replicas whether they have a write with this request id, and executes the write only if none has.
    */
   again: option(512),
   /**
@@ -191,8 +191,8 @@ export const putBody = struct({
   /** The media type of the value, as the client gave it. */
   contentType: since(ADDED.types, optional(2048, contentType), undefined),
   /**
-   * The time when the key's current value was written. Only set if this write changes the expiry time, or deletes an
-   * expired value. The new version keeps this timestamp, so that a concurrent write of a new value wins over it.
+   * When the key's current value was written. Only set for a write that changes the expiry time or deletes an expired
+   * value. The new version keeps this old timestamp, so that it loses against a concurrent write of a new value.
    */
   ageMs: since(ADDED.types, optional(4096, u64), undefined),
   key: sized(u16),
@@ -237,9 +237,9 @@ export type OriginProtocol = {
   answer: [{ ticket: number; outcome: GetOutcome | PutOutcome }, void];
 };
 
-/** The messages of every actor that serves clients at a port. */
+/** The messages that every actor accepts that listens for clients on a network port. */
 export type PortProtocol = OriginProtocol & {
-  /** The node is stopping: accept nothing more. The reply is the number of answers that clients still wait for. */
+  /** The node is stopping: accept no more requests. Replies with the number of requests that are still unanswered. */
   drain: [Record<never, never>, { waiting: number }];
   /** The coordinator has crashed, and has lost its requests. The receiver must answer them with a failure. */
   abandoned: [Record<never, never>, void];

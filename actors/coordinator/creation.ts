@@ -41,7 +41,7 @@ function healthyStandIns({ nodes, place: { others, standIns }, terms: { sloppy }
 
 /** How long another node may take to create the version of a write, not counting the time to transfer the value. */
 const ATTEMPT_MS = 400;
-/** Replaces `ATTEMPT_MS` if the other node answers no messages at all, and so is probably down. */
+/** How long to wait for another node to create a version if that node answers no messages, and so is probably down. */
 const SILENT_ATTEMPT_MS = 150;
 
 /** One attempt to create the version of a write: the node `coordinator` is asked to create it. */

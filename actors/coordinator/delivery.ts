@@ -28,7 +28,7 @@ export class DeliveryUnderWay {
   readonly #write: ReplicaWrite;
   readonly #resend: Resend;
   readonly #silent: Set<NodeId>;
-  /** Whether a recipient refused the object because it may be older than a collected tombstone. */
+  /** Whether a recipient refused the object as too old: it could bring back a value whose tombstone was collected. */
   #isCollected = false;
 
   /** @param ticket the coordinator's number for this delivery @param report gets the result */

@@ -121,8 +121,8 @@ export class GetUnderWay {
     const { values, goneMs } = shownValues(conflicts, object, wallMs);
     const { key } = this.request;
     const context = encodeContext(seenIn(object), key, this.#read.place.ring.clusterId);
-    // `goneMs` is the time of the latest delete. Redis clients see no value that was written before that time. Omit
-    // `goneMs` for an item, such as a hash field, because a write of an item must win over a concurrent delete.
+    // `goneMs` is the time of the key's latest delete; the Redis port hides values that are older. It is omitted for
+    // items such as hash fields, where a write wins over a concurrent delete.
     const isGoneShown = goneMs !== undefined && !isItemKey(key);
     this.#answer(isGoneShown ? { ok: true, values, context, goneMs } : { ok: true, values, context });
   }

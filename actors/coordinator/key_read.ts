@@ -22,7 +22,7 @@ import { LOST_MS, Resend } from "./resend.ts";
 /** The conditions under which a read succeeds. */
 export interface ReadTerms {
   readonly needed: number;
-  /** Whether hints may count in place of replicas that are away. */
+  /** Whether a stand-in that holds a hint for the key may count towards R, in place of a replica that is down. */
   readonly sloppy: boolean;
   /** Whether to wait until the deadline for nodes that do not answer. By default, the read gives up after a second. */
   readonly patient?: boolean;
@@ -32,7 +32,7 @@ export interface ReadTerms {
 
 /** The shortest time that a read waits for the first R replicas before it also asks the remaining ones. */
 const LATE_MS = 25;
-/** The longest wait before a read asks the remaining replicas, so that they can still answer before the read fails. */
+/** A read asks the remaining replicas after this time at the latest, so that they can answer before the read fails. */
 const LATEST_MS = LOST_MS / 4;
 const SILENT: ReadAnswer = { ok: false, code: "unavailable" };
 
@@ -43,7 +43,7 @@ export class KeyRead {
   /** Whether another node has answered this read. The answer `unavailable` does not count. */
   isHeard = false;
   readonly #read: ReplicaRead;
-  /** When to ask silent nodes again. Null until the read has taken `LATE_MS`. */
+  /** Decides when to repeat the read at nodes that have not answered. Null until the read has taken `LATE_MS`. */
   #resend: Resend | null = null;
   #answerBytes = 0;
   /** Whether this read was also sent to nodes that may hold hints for the replicas that are away. */
@@ -54,7 +54,7 @@ export class KeyRead {
   /** True until an answer is late, missing or an error. Until then, the read assumes that R replicas will answer. */
   #isHopeful = true;
 
-  /** Asks R replicas, or all of them if any member seems to be away. */
+  /** Starts the read. Asks R replicas, or all replicas if any member of the cluster seems to be down. */
   constructor(
     readonly nodes: Nodes,
     question: Pick<ReplicaRead, "key" | "ticket" | "deadline" | "withoutValues">,
@@ -119,7 +119,7 @@ export class KeyRead {
     if (this.#asked < this.#order.length && this.quorum.repairs().length > 0) this.#askOthers();
   }
 
-  /** Asks the other replicas if answers are late, and asks nodes again if their answers may be lost. */
+  /** Called periodically. If answers are late, asks the remaining replicas and repeats unanswered requests. */
   onSweep(nowMs: number): void {
     const waitedMs = nowMs - this.askedAt;
     if (waitedMs < LATE_MS) return;

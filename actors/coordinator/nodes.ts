@@ -220,8 +220,7 @@ export class Nodes {
 
   /**
    * How long to wait for these nodes before a request is retried or sent to other nodes. The wait is a multiple of the
-   * fastest node's usual response time. So an overloaded cluster, which answers slowly, gets fewer retries. The wait is
-   * at most half of the failure timeout `LOST_MS`, so that the next node still has time to answer.
+   * fastest node's usual response time, but at most half of the failure timeout `LOST_MS`.
    */
   patienceMs(nodes: readonly NodeId[]): number {
     let usualMs = Infinity;

@@ -21,7 +21,7 @@ export class Place {
   readonly others: readonly NodeId[];
   /** All nodes that a write is sent to: `replicas` and `others`. */
   readonly recipients: readonly NodeId[];
-  /** Each read asks the replicas in one of these orders. If this node is a replica, it is first in every order. */
+  /** The orders in which a read may ask the replicas. If this node is a replica, it comes first in every order. */
   readonly orders: readonly (readonly NodeId[])[];
   #hintHolders: readonly NodeId[] | undefined;
   #standIns: readonly NodeId[] | undefined;

@@ -42,7 +42,7 @@ import { Replication, type Version } from "./replication.ts";
 import { LOST_MS } from "./resend.ts";
 
 export interface PutTerms extends ReadTerms {
-  /** How many replicas must answer if the write first asks them which versions exist. */
+  /** The read quorum, for a write that first asks the replicas which versions of the key exist. */
   readonly r: number;
 }
 
@@ -78,7 +78,7 @@ export class PutUnderWay {
   outdated = false;
   #phase!: Phase;
   place!: Place;
-  /** The nodes that were asked to create the version, in order. */
+  /** The nodes that were asked, in this order, to create the new version of the key. */
   tried: NodeId[] = [];
   /** The owner for which this node keeps the write as a hint; null if this node does not stand in for an owner. */
   #standsInFor: NodeId | null = null;
@@ -87,7 +87,7 @@ export class PutUnderWay {
   #lastFailure: Failure | null = null;
   readonly nodes: Nodes;
 
-  /** @param request the client's request. With `replace`, its causal context is filled in later from the replicas */
+  /** @param request the client's request. If `replace` is set, the write later reads its context from the replicas */
   constructor(
     public request: PutRequest,
     readonly terms: PutTerms,
@@ -125,8 +125,8 @@ export class PutUnderWay {
     this.#standsInFor = isSelf && !replicas.includes(self)
       ? replicas.find((id) => nodes.isDown(id)) ?? replicas[0]!
       : null;
-    // A `replace` write overwrites all existing versions. This node reads those versions before it forwards the write.
-    // If the receiving node read them, a write that was delayed on the network would also overwrite later writes.
+    // A `replace` write overwrites all existing versions. Read them here, before forwarding the write. Otherwise a
+    // forwarded write that arrives late would also overwrite the writes that were made in the meantime.
     const isAlone = recipients.length === 1 && recipients[0] === self;
     const asksForContext = this.request.replace && !isAlone;
     if (asksForContext || isSelf && (this.#isAgain || isCutOff(this))) this.#ask(coordinator);
@@ -139,10 +139,8 @@ export class PutUnderWay {
   }
 
   /**
-   * Whether this write must not be retried at a second node. That is true of two kinds of write:
-   * - An increment, because it would be added twice.
-   * - A change of the expiry time, because its version includes the increments that the creating node has seen
-   *   (`objects/tally.ts`). If two nodes created that version, one copy would be dropped, with its increments.
+   * Whether this write must not be retried at a second node. A repeated increment would be added twice. A repeated
+   * change of the expiry time could lose increments of a counter (`objects/tally.ts`).
    */
   get #isOnce(): boolean {
     const { adds, ageMs, value } = this.request;
@@ -184,7 +182,7 @@ export class PutUnderWay {
     if (!isSent) this.#tryNext();
   }
 
-  /** Builds the request to create the version. It lists each field, because `...request` is several times slower. */
+  /** Builds the request to create a version. Fields are copied one by one, because a spread is much slower. */
   #createVersion(caughtUp: boolean): VersionRequest {
     const { request, ticket, place: { partition, epoch } } = this;
     const { key, value, crc32c, context, requestId, deadline, trace } = request;
@@ -227,7 +225,7 @@ export class PutUnderWay {
     if (isAwaited) this.#tryNext();
   }
 
-  /** Sends the merged object to all replicas. `isStored`: this node's store has the object already. */
+  /** Sends the merged object to all replicas. `isStored` is true if this node's store already has the object. */
   #replicate({ object, stamp }: Pick<Version, "object" | "stamp">, seen: Seen, isStored: boolean): void {
     const { ticket, terms, request: { key, span, adds } } = this;
     span?.set({ siblings: decodeObject(object).siblings.length });
@@ -329,8 +327,8 @@ export class PutUnderWay {
     const found = question.quorum.response();
     if (found !== null && knows(found, this.request.requestId)) {
       if (isMade) return this.#finish(found, question.quorum.stamp);
-      // Another coordinator has already executed this write. Read the object with its values, and replicate it. Do not
-      // create the version again: the new one might overwrite values that the original write had kept.
+      // Another coordinator has already executed this write. Read the resulting object and replicate it. Executing the
+      // write again might overwrite values that the first execution had kept.
       this.#inDoubt = true;
       this.coordinator.renew(this); // a new request number: late answers without values are ignored
       return this.#ask(coordinator, true);
@@ -342,7 +340,7 @@ export class PutUnderWay {
     const needed = this.terms.r;
     this.#lastFailure = { ok: false, code: "quorum-unmet", message, definite: true, answered, needed };
     if (isMade || this.request.replace) return this.#giveUp();
-    // Do not ask a replica that ignored the read to create the version: it would ignore that request, too.
+    // Skip the replicas that did not answer the read: they would not answer a request to create the version either.
     this.tried.push(...this.place.replicas.filter((node) => question.isLost(node)));
     this.#tryNext();
   }
@@ -366,10 +364,9 @@ export class PutUnderWay {
   }
 
   /**
-   * Fetches versions that the client has seen, but this node lacks, from the other replicas. The new version will
-   * overwrite them. The replica must hold them first, so that it can record their request ids as overwritten
-   * (`object.ts`, "Retries"). Without these ids, a late retry of an overwritten write would look like a new write, and
-   * would bring the old value back until the next repair.
+   * Fetches from the other replicas the versions that the client has seen but this node lacks. The write overwrites
+   * these versions, and must record their request ids, so that replicas recognize late retries of the overwritten
+   * writes (`object.ts`, "Retries").
    */
   #catchUp(): void {
     this.coordinator.renew(this); // a new request number: late answers without values are ignored
@@ -380,8 +377,8 @@ export class PutUnderWay {
   }
 
   /**
-   * Ends the phase `catching-up` when the replicas have answered or the wait is over. Stores the merge of their
-   * objects, and creates the new version.
+   * Stops fetching missing versions when the replicas have answered or the wait is over. Stores the merge of the
+   * fetched objects, and then creates the new version.
    */
   #endCatchUp(read: KeyRead): void {
     const { self } = this.nodes;

@@ -39,7 +39,7 @@ export interface Repair {
   readonly object: EncodedObject;
 }
 
-/** The object in an answer. If several answers contain equal objects, it is decoded only once. */
+/** The object that a node returned. If several nodes return equal objects, the object is decoded only once. */
 interface Held {
   readonly bytes: EncodedObject;
   readonly object: StoredObject;
@@ -80,7 +80,7 @@ export class ReadQuorum {
   #heard = 0;
   #counted = 0;
   #merged: Held | null = null;
-  /** The earliest round of tombstone collection in which a merged object was read (see `collection_rounds.ts`). */
+  /** The lowest `stamp` of all answers. A stamp is the round of tombstone collection in which an object was read. */
   stamp = Infinity;
 
   /** Creates a quorum that has no answers yet. @throws {RangeError} when `needed` is less than 1. */
@@ -131,7 +131,7 @@ export class ReadQuorum {
     return this.possible(isLost) < this.#needed;
   }
 
-  /** The most answers that can still count for the quorum: those counted so far, plus those still expected. */
+  /** The maximum number of answers that can count for the quorum: those counted so far, plus those still expected. */
   possible(isLost: (node: NodeId) => boolean = () => false): number {
     let possible = this.answered;
     for (let index = 0; index < this.#asked.length; index++) {
@@ -154,7 +154,7 @@ export class ReadQuorum {
     return this.#heard + unasked === this.#replicas.length;
   }
 
-  /** The merge of all answers so far; null if nothing was found. All its values match their CRC-32C. */
+  /** The merge of the objects received so far; null if there are none. Objects with a bad checksum are left out. */
   response(): StoredObject | null {
     return this.#merged?.object ?? null;
   }
@@ -183,8 +183,8 @@ export class ReadQuorum {
       return answer.code === "unreadable" ? "unreadable" : "silent";
     }
     if (answer.object === null) return "nothing";
-    // `stamp` is the round of tombstone collection in which an object was read. Replicas refuse objects from old
-    // rounds, which could bring back deleted values. So the merged object gets the lowest round of its parts.
+    // The merged object must count as old as its oldest part: replicas refuse objects that were read in an old round of
+    // tombstone collection (`stamp`), because such objects could bring back deleted values.
     this.stamp = Math.min(this.stamp, answer.stamp ?? 0);
     const bytes = answer.object;
     for (const finding of this.#findings) {

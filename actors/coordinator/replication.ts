@@ -16,7 +16,7 @@ import type { Place } from "./place.ts";
 import { carryMs, LOST_MS, Resend } from "./resend.ts";
 import type { WriteFailure, WriteQuorum } from "./write_quorum.ts";
 
-/** The object to replicate. Replicas answer with the same `ticket`, by which the coordinator finds the request. */
+/** The object to replicate. `ticket` is a request id, which the replicas repeat in their answers. */
 export type Version = Pick<ReplicaWrite, "key" | "object" | "stamp" | "ticket">;
 
 /** The state of a write when its replication begins. */
@@ -37,10 +37,10 @@ export class Replication {
   readonly place: Place;
   readonly quorum: WriteQuorum;
   readonly #write: ReplicaWrite;
-  /** When to send the object to silent nodes again. Null until the write has taken `LATE_MS`. */
+  /** Decides when to resend the object to nodes that have not answered. Null until the write has taken `LATE_MS`. */
   #resend: Resend | null = null;
   readonly #sentAt: number;
-  /** True until a node is unreachable, is late or has refused. While true, `outcome` skips the check for failure. */
+  /** True until a node is unreachable, late or refuses. Until then, `outcome` assumes that W nodes will acknowledge. */
   #isHopeful: boolean;
 
   constructor(
@@ -92,15 +92,15 @@ export class Replication {
   }
 
   /**
-   * Called when the connection to a node is lost. That node may have stored the object nevertheless. Also called for
-   * this node when its store has lost data. The store's acknowledgement then no longer counts: the object may be gone.
+   * Called when the connection to `node` is lost; that node may still have stored the object. If `node` is this node,
+   * its store has lost data, and its earlier acknowledgement of this write no longer counts.
    */
   onPeerLost(node: NodeId): void {
     if (node === this.nodes.self) this.quorum.forget(node);
     this.onAnswer(node, LOST);
   }
 
-  /** Sends the object again to nodes whose answers may be lost. */
+  /** Called periodically. If acknowledgements are late, resends the object to the nodes that have not answered. */
   onSweep(nowMs: number): void {
     if (nowMs < this.#sentAt + LATE_MS) return;
     this.#isHopeful = false;

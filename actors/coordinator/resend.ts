@@ -6,7 +6,7 @@
  * messages: on a slow link, a second copy would only queue behind the first.
  */
 
-/** The delay before the first repetition. Each further delay is twice as long. */
+/** The delay before an unanswered request is first sent again. Each further delay is twice as long. */
 const RESEND_MS = 250;
 /** The slowest network speed that timeouts allow for, in bytes per millisecond: 1 MiB per second. */
 const SLOWEST = 2 ** 20 / 1_000;
@@ -21,13 +21,13 @@ export function carryMs(sizeBytes: number): number {
  */
 export const LOST_MS = 1_000;
 
-/** The times at which one request is repeated. It has no clock: callers pass the time, in monotonic milliseconds. */
+/** The retry schedule of one request. Callers pass the current time, in monotonic milliseconds. */
 export class Resend {
   #everyMs = RESEND_MS;
   #at: number;
   #sizeBytes = 0;
 
-  /** @param nowMs when the request was first sent @param patienceMs the minimum delay before the first retry */
+  /** `nowMs` is the time when the request was first sent. `patienceMs` is the minimum delay before the first retry. */
   constructor(nowMs: number, sizeBytes = 0, patienceMs = 0) {
     this.#at = nowMs + Math.max(RESEND_MS, patienceMs);
     this.expect(sizeBytes);

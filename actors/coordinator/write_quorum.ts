@@ -112,8 +112,8 @@ export class WriteQuorum {
   }
 
   /**
-   * The replicas that are probably down and need another stand-in. A replica needs none if one of its stand-ins has
-   * stored the write, or may still answer. With `impatient`, stand-ins that have not answered are ignored.
+   * Returns the replicas that are probably down and have no stand-in that has stored the write or may still do so. If
+   * `impatient` is true, a stand-in that has not answered yet counts as failed.
    */
   wanting(impatient = false): readonly NodeId[] {
     if (this.#doubted.length === 0) return NOBODY;

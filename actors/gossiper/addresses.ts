@@ -29,7 +29,7 @@ export interface AddressOptions {
   onMoved(node: NodeId): void;
 }
 
-/** The most addresses in one gossip message. The others follow in the next messages. */
+/** The maximum number of addresses in one gossip message. The other addresses follow in later messages. */
 export const MOST_ANNOUNCED = 8;
 
 export class Addresses {

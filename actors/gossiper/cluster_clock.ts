@@ -30,7 +30,7 @@ export class ClusterClock {
     for (const node of this.#offsets.keys()) if (!members.includes(node)) this.#offsets.delete(node);
   }
 
-  /** Records the time on a member's clock. @param nowMs the time on this node's monotonic clock */
+  /** Records that a member's wall clock showed `wallMs` when this node's monotonic clock showed `nowMs`. */
   hear(node: NodeId, wallMs: number, nowMs: number): void {
     if (node === this.self || !this.#members.includes(node)) return;
     const offsets = [...this.#offsets.get(node) ?? [], wallMs - nowMs];

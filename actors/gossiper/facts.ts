@@ -52,8 +52,8 @@ export interface NodeFacts extends Facts {
   /** The newest protocol version that this node speaks. */
   readonly version: Version;
   /**
-   * Detects a peer that runs on an old copy of its disk. Returns a process start of the peer that this node remembers,
-   * but the peer's handshake does not list; null if there is none.
+   * Detects a peer that runs on an old copy of its disk: such a peer has forgotten some of its own process starts.
+   * Returns a start that this node has seen and that is missing from the peer's handshake; null if there is none.
    */
   startForgottenBy(theirs: Introduction): ProcessStart | null;
   /** Whether this id belongs to a former member. A former member can never join again. */

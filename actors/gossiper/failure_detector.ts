@@ -16,7 +16,7 @@
  */
 
 export interface DetectorOptions {
-  /** The expected interval between news of the member, until enough intervals have been seen. */
+  /** The assumed interval between a member's heartbeats, until enough real intervals have been measured. */
   readonly expectedMs: number;
   /** Silence up to this length is never suspicious: garbage collection or a slow disk may have paused the member. */
   readonly floorMs: number;

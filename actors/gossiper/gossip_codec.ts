@@ -1,4 +1,4 @@
-/** Encodes gossip messages: one byte with the format, and then the layout `gossip` of `rumour.ts`. */
+/** Encodes and decodes gossip messages: a byte with the format version, then the fields that `rumour.ts` defines. */
 
 import { readWhole } from "../runtime/byte_reader.ts";
 import { ByteWriter } from "../runtime/byte_writer.ts";
@@ -20,7 +20,7 @@ export function encodeGossip(message: Gossip): Uint8Array<ArrayBuffer> {
   return writer.result;
 }
 
-/** Returns null if the bytes are not a valid message. */
+/** Decode a gossip message. Returns null if the bytes are not a valid message. */
 export function decodeGossip(bytes: Uint8Array): Gossip | null {
   return bytes[0] === FORMAT ? readWhole(bytes.subarray(1), gossip.read) : null;
 }

@@ -107,14 +107,14 @@ class Gossiper {
     this.ring = ring;
     this.options.clocks.setMembers(ids);
     const newcomers = this.membership.setRing(ringDigest(ring), ids, this.#now());
-    // Gossip to new members at once. Gossip carries this node's clock time, which they need to compute expiry times.
+    // Gossip to new members at once: they need this node's wall-clock time to decide when values expire.
     if (this.membership.isFenced) return;
     for (const id of newcomers.slice(0, MOST_GREETED)) this.#send(id, this.membership.greet(id));
   }
 
   /**
-   * Called when a member accepts this node's handshake. A starting node serves no data until gossip has shown whether
-   * its disk is an older copy. So the node asks this member for gossip at once.
+   * Asks a member for gossip as soon as it has accepted this node's handshake. A starting node serves no data until
+   * gossip has shown whether its data directory was restored from an older copy.
    */
   #onAccepted(member: NodeId): void {
     if (this.options.trust.now.isConfirmed || this.membership.isFenced) return;

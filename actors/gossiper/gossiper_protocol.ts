@@ -25,7 +25,7 @@ export type GossiperProtocol = ProtocolOf<typeof GOSSIPER_MESSAGES> & {
   /** A member has accepted this node's connection. Never sent to a peer. */
   accepted: [{ member: NodeId }, void];
   ring: [{ ring: Ring }, void];
-  /** Raise this node's start number, so that its gossip counts as the newest. Never sent to a peer. */
+  /** Tells the gossiper that this node has raised its start number. Never sent to a peer. */
   outlive: [{ startNumber: number }, void];
   describe: [Record<never, never>, readonly MemberView[]];
 };

@@ -65,7 +65,7 @@ export interface Heard {
   readonly changes: readonly LivenessChange[];
 }
 
-/** The most rumours about recent changes in one message. The remaining rumours report heartbeats. */
+/** The maximum number of rumours about recent state changes in one message. The other rumours report heartbeats. */
 const MOST_RETOLD = MOST_RUMOURS / 2;
 /** A member that is silent for at most this many gossip rounds is never suspected. */
 const FLOOR_ROUNDS = 4;
@@ -105,7 +105,7 @@ export class Membership {
     this.#self = { node, startNumber, boot, incarnation: 0, heartbeat: 0, liveness: "alive" };
   }
 
-  /** The latest start of another process with this node's id. Null unless its start number is at least this node's. */
+  /** The newest other process seen with this node's id. Null if its start number is lower than this process's. */
   get laterStart(): ProcessStart | null {
     const [latest] = [...this.#outlived].sort(([, a], [, b]) => b - a);
     return latest && latest[1] >= this.#self.startNumber
@@ -238,7 +238,7 @@ export class Membership {
       this.#recent.delete(peer);
       this.#recent.add(peer);
     }
-    // The first rumour about a member is not gossiped as a state change, because the ring already announces the member.
+    // Hearing of a member for the first time (`startNumber` is 0) does not count as a change of its state.
     const isChanged = startNumber > 0 && (!isSameStart || rumour.incarnation > incarnation);
     const isTold = isChanged || rumour.liveness !== liveness;
     // The member refuted a suspicion, but is suspected again. Restart the timeout after which it is declared down.
@@ -272,7 +272,7 @@ export class Membership {
     }
   }
 
-  /** Builds the gossip message for `to`. In a reply, `known` has the rumours that `to` just sent; else it is null. */
+  /** Builds the gossip message for the node `to`. For a reply, `known` lists the rumours that `to` just sent. */
   #compose(to: NodeId, known: readonly Rumour[] | null): Gossip {
     const chosen = new Map<NodeId, Rumour>([[this.options.self, this.#self]]);
     const needless = new Set<NodeId>();

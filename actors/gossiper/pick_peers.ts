@@ -17,7 +17,7 @@ export interface Peer {
   rumour: Rumour;
   readonly detector: FailureDetector;
   suspectMs: number;
-  /** How many more gossip messages will report the last change of the member's state. */
+  /** The number of future gossip messages that will still report the member's last state change. */
   retell: number;
   /** How many gossip messages this node has sent to the member since it last heard news of the member. */
   asked: number;

@@ -6,10 +6,10 @@ import { array, boolean, checked, hex, type LaidOut, struct, u32, u64, u8, word 
 /** Whether a node can be reached, as the gossiper sees it. */
 export type Liveness = "alive" | "suspect" | "down";
 
-/** The most rumours in one message. */
+/** The maximum number of rumours (reports about members) in one gossip message. */
 export const MOST_RUMOURS = 64;
 
-/** The states from best to worst. A message encodes a state as its index in this list. */
+/** The liveness states of a member, from best to worst. Gossip encodes a state as its index in this list. */
 const LIVENESS: readonly Liveness[] = ["alive", "suspect", "down"];
 
 const rumour = struct({
@@ -32,7 +32,7 @@ export function isBehind(theirs: RingDigest, own: RingDigest): boolean {
 }
 
 export const gossip = struct({
-  /** Whether this message is an answer. The receiver does not answer it again. */
+  /** Whether this message answers another gossip message. An answer is never answered. */
   isAnswer: boolean,
   /** Identifies the sender's ring. */
   digest: struct({ epoch: u64, checksum: u32 }),

@@ -21,7 +21,7 @@ export interface HintPage {
 }
 
 const hintsLeft = record({
-  /** The ring epoch of the leaving member. It shows whether that member already knows that it is leaving. */
+  /** The ring epoch of the leaving member. An old epoch means that the member does not know yet that it is leaving. */
   epoch: integer(1),
   /** The number of hints, including deleted ones that a crash could bring back. Null if they could not be counted. */
   count: nullable(integer(0)),
@@ -38,7 +38,7 @@ export type HintStoreProtocol = ProtocolOf<typeof HINT_STORE_MESSAGES> & {
   keep: [Keep, void];
   /** Read all hints for a key, merged into one object. Answered with `coordinator.replicaRead`. */
   read: [ReplicaRead, void];
-  /** Create a version as the replica store does, but merge it with the hints for the key. Never sent to a peer. */
+  /** Create a new version from a client's write, and merge it with the key's hints. Never sent to a peer. */
   createVersion: [HintedVersionRequest, void];
   /** Count the hints again. Sent by the store's own timer. */
   count: [Record<never, never>, void];
@@ -47,8 +47,8 @@ export type HintStoreProtocol = ProtocolOf<typeof HINT_STORE_MESSAGES> & {
   /** Delete hints, unless they have changed since they were read. Never sent to a peer. */
   discard: [{ target: NodeId; hints: readonly Hint[]; isOutdated: boolean }, void];
   /**
-   * From now on, refuse hints that were sent before round number `round` of tombstone garbage collection. `isClosed` is
-   * false if the store still has such old hints. Never sent to a peer.
+   * From now on, refuse hints that were sent before tombstone garbage collection reached round number `round`. The
+   * reply `isClosed` is true if the store holds no such hints any more. Never sent to a peer.
    */
   close: [{ round: number }, { isClosed: boolean }];
   describe: [Record<never, never>, HintStoreStatus];
@@ -60,8 +60,8 @@ export type HandoffProtocol = {
 };
 
 /**
- * The result of a delivery. `arrived`: all recipients have made the hint durable. `collected`: at least one of them has
- * refused it as older than a collected tombstone, and the others have made it durable. `failed`: send it again.
+ * The result of delivering a hint. `arrived`: all recipients have made it durable. `collected`: some refused it because
+ * it may be older than a garbage-collected tombstone, and the rest made it durable. `failed`: send it again.
  */
 export type HintFate = "arrived" | "collected" | "failed";
 
@@ -75,7 +75,7 @@ export type HintTarget = {
 
 /** The hint store's part of the node's status report. The counters are 0 when the store starts. */
 export type HintStoreStatus = {
-  /** How many hints are kept now, and their size. */
+  /** How many hints the store holds now. */
   readonly count: number;
   readonly bytes: number;
   readonly targets: readonly HintTarget[];
@@ -83,7 +83,7 @@ export type HintStoreStatus = {
   readonly delivered: number;
   /** How many hints were deleted because they may be older than a garbage-collected tombstone. */
   readonly outdated: number;
-  /** Objects that were refused because the store was full. */
+  /** How many hints were refused because the hint store was full. */
   readonly refused: number;
   /** How many damaged ranges were found in the hint store's files, when the store was opened and since then. */
   readonly damage: number;

@@ -95,7 +95,7 @@ interface Kept {
   readonly object: StoredObject;
   readonly bytes: EncodedObject;
   readonly stamp: number;
-  /** Whether the hint may hold a deleted value whose tombstone is gone. If so, it is neither read nor merged. */
+  /** Whether the hint may hold a deleted value whose tombstone was collected. Such a hint is not read or merged. */
   readonly isOutdated: boolean;
 }
 
@@ -202,8 +202,8 @@ class HintStore {
   }
 
   /**
-   * Called when a hint was deleted or lost. The hint store then takes a new actor id for the versions that it creates.
-   * With the old id, replicas would conclude that its next version overwrites the version in that hint.
+   * Called when a hint was deleted or lost. The hint store takes a new id in version vectors. With the old id, its next
+   * version of the key would seem to supersede the version in that hint.
    */
   #onForgotten(hint: Kept | null = null): void {
     const { dots } = this.#objects;
@@ -341,7 +341,7 @@ class HintStore {
     if (this.context.environment.clock.now() >= read.deadline) return;
     const misplaced = this.#misplaced(read);
     if (misplaced !== null) return this.#objects.answerRead(read, { ok: false, ...misplaced });
-    // If the engine has failed to write, it may return hints that are not on disk. Do not send these to readers.
+    // Refuse the read after a failed disk write: the engine might return hints that are not on disk.
     const isUnfit = this.#objects.groups.isPoisoned || this.#isBarred;
     const found = isUnfit ? UNREADABLE : await this.#findAll(read.key);
     if (found === UNREADABLE) return this.#objects.answerRead(read, { ok: false, code: "unreadable" });
@@ -352,8 +352,8 @@ class HintStore {
 
   async #onCreateVersion(body: HintedVersionRequest): Promise<void> {
     const { target } = body;
-    // `stamp` is the number of a tombstone collection round. The new object includes the key's hints, so it gets their
-    // stamp if that is lower. Otherwise old data would pass for new data.
+    // The stamp is the tombstone collection round in which an object's oldest data was read or created. The new object
+    // includes the key's stored hints, so it takes their stamp if that is lower.
     let stamp = this.options.collection.announced;
     const found = await this.#find(target, body.key);
     const before = found === UNREADABLE ? null : found;

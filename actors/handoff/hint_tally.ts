@@ -14,7 +14,7 @@ export interface Room {
   readonly addedBytes: number;
 }
 
-/** Whether a new hint fits within the size limits. Old hints are acknowledged writes, so none is deleted for room. */
+/** Whether a new hint fits within the size limits. Stored hints are never deleted to make room. */
 export function hasRoom({ targetBytes, totalBytes, addedBytes }: Room): boolean {
   return addedBytes <= 0 ||
     (targetBytes + addedBytes <= LIMITS.hintTargetBytes && totalBytes + addedBytes <= LIMITS.hintBytes);

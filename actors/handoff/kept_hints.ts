@@ -1,4 +1,4 @@
-/** The hints in the engine of the hint store: reads, counts and deletes them, and removes damaged ones. */
+/** Reads, counts and deletes the hints in the hint store's storage engine, and removes damaged hints. */
 
 import { type Change, type Engine, type EngineError, type Entry, isDamage } from "../../storage/engine.ts";
 import type { Log } from "../runtime/environment.ts";
@@ -8,7 +8,7 @@ import { decodeHint, type HintRecord } from "./hint_record.ts";
 import { HintTally } from "./hint_tally.ts";
 import type { Hint, HintPage } from "./handoff_protocol.ts";
 
-/** The most hints, and the most bytes, that are read in one batch for delivery. */
+/** The maximum number of hints, and their maximum total size, in one batch that is read for delivery. */
 const PAGE = { limit: 64, limitBytes: 512 * 1024 };
 const COUNT_PAGE = { limit: 1_000, limitBytes: 1024 * 1024 };
 
@@ -127,7 +127,7 @@ export class KeptHints {
   }
 
   /**
-   * Rewrites damaged files. This may bring back older hints, so the caller must count the hints again.
+   * Rewrites damaged files. Deleted or replaced hints may then reappear, so the caller must count the hints again.
    *
    * @throws {EngineError} rejects when the files cannot be rewritten now
    */

@@ -28,7 +28,7 @@ const expiryCondition = oneOf("none", "some", "later", "sooner");
 export type ExpiryCondition = Shaped<typeof expiryCondition>;
 
 export const changeShape = tagged("kind", {
-  /** Set the value if the condition `when` holds. `greater` and `less` compare the new number with the old one. */
+  /** Set the value if `when` holds. `greater` and `less` require a new number above or below the stored number. */
   set: {
     value,
     when: oneOf("always", "absent", "present", "greater", "less"),
@@ -64,7 +64,7 @@ export class ImpossibleChange extends Error {
   }
 }
 
-/** Returns what a change writes and answers. `current`: null if the key does not exist. @throws {ImpossibleChange} */
+/** Returns what a change writes and answers. `current` is null for a missing key. @throws {ImpossibleChange} */
 export function effectOf(change: Change, current: Current | null): Effect {
   const answer = current?.value ?? null;
   const held = answer ?? NO_BYTES;

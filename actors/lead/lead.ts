@@ -35,7 +35,7 @@ export interface LeadOptions {
   readonly wallMs: () => number | null;
 }
 
-/** The timeout for a change that is forwarded to another node. It is not retried, because it may have been applied. */
+/** The maximum time to wait for the gossiper's answer, or for the node to which a change was forwarded. */
 const PATIENCE_MS = 3_000;
 const SWEEP_MS = 250;
 
@@ -61,7 +61,7 @@ class Lead {
   readonly coordinator: CoordinatorClient;
   readonly questions = new Questions();
   readonly #changes = new JoinedRequests<ChangeOutcome>();
-  /** The request ids of the latest read-modify-write changes that this node has begun. They reveal duplicates. */
+  /** The request ids of the read-modify-write changes that this node began recently, to detect duplicate messages. */
   readonly #begun = new Recent<RequestId, true>(LIMITS.recentRequests);
 
   constructor(readonly options: LeadOptions, readonly context: ActorContext<LeadProtocol>) {
@@ -93,8 +93,8 @@ class Lead {
   }
 
   /**
-   * Applies a read-modify-write change on this node, after the key's earlier changes. With `patient`, it waits for
-   * silent replicas until the deadline.
+   * Applies a read-modify-write change on this node, after the key's earlier changes. If `patient` is true, it waits
+   * for unresponsive replicas until the deadline.
    */
   make(change: IdentifiedChange, patient: boolean): Promise<ChangeOutcome> {
     const deadline = this.#now() + change.timeoutMs;
@@ -109,8 +109,8 @@ class Lead {
     deadline: number,
     patient: boolean,
   ): Promise<ChangeOutcome> {
-    // Reject a duplicate of the message. The first attempt may have told the client that nothing was changed, so a
-    // second attempt must not apply the change (found with simulator seed 9107195).
+    // Reject a duplicate message. The client may have been told that the first attempt changed nothing, and applying
+    // the duplicate would make that answer false (found with simulator seed 9107195).
     if (this.#begun.get(requestId)) return failure("timeout", "this change was tried before", false);
     this.#begun.set(requestId, true);
     const remainingMs = () => deadline - this.#now();
@@ -120,8 +120,8 @@ class Lead {
     if (!read.ok) return { ...read, definite: true };
     const { context } = read;
     const current = youngest(read);
-    // If this node does not know the cluster's time, the read also returns expired values. A change of an expired value
-    // would be lost, because the new value would have expired, too.
+    // Without the cluster's time, this node cannot tell whether the value has expired. If it has, the changed value
+    // would inherit the past expiry time and be lost.
     if (current?.expiresMs !== undefined && this.options.wallMs() === null) {
       return failure("unavailable", "this node does not know the cluster's time yet", true);
     }

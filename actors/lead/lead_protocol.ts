@@ -1,4 +1,4 @@
-/** The messages of the actor `lead`, which makes changes that depend on the present value of a key. */
+/** The messages of the actor `lead`, which executes read-modify-write operations on a key. */
 
 import {
   type ClientRequest,
@@ -27,7 +27,7 @@ const identifiedChange = record({
   key: bytes(LIMITS.storedKeyBytes, 1),
   change: changeShape,
   timeoutMs: integer(0),
-  /** Makes sure that a retried change is made only once. */
+  /** The id of the request. It lets the receiver recognize a retry, so that the change is made only once. */
   requestId: hexId(16),
 });
 export type IdentifiedChange = Shaped<typeof identifiedChange> & Pick<Traced, "trace">;
@@ -47,7 +47,7 @@ const changeOutcome = outcome(
 export type ChangeOutcome = Shaped<typeof changeOutcome>;
 
 export const LEAD_MESSAGES = {
-  /** Make a change at this node, because the sender has found it to be the first reachable owner of the key. */
+  /** Change a key at this node. The sender has chosen this node because it is the key's first reachable owner. */
   apply: { body: identifiedChange, reply: changeOutcome },
 };
 

@@ -60,7 +60,7 @@ export interface KeyListerOptions {
   readonly core: ListingCore;
 }
 
-/** The most requests that are handled at the same time. The others wait. */
+/** The maximum number of requests that are handled at the same time. Further requests wait. */
 const MOST_REQUESTS = 64;
 const MOST_WAITING = 16_384;
 const MOST_PARTITIONS = TREE_ITEMS;

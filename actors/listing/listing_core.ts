@@ -1,4 +1,4 @@
-/** The decisions of the key lister: how the answers of several replicas become one list of keys. */
+/** The pure functions of key listing, which merge the answers of several replicas into one list of keys. */
 
 import { decodeObject } from "../objects/codec.ts";
 import { type ConflictPolicy, shownValues } from "../objects/conflicts.ts";
@@ -19,7 +19,7 @@ export interface OwnerPage extends Pick<KeyPage, "keys" | "next"> {
 
 export interface Candidate {
   readonly key: Uint8Array;
-  /** The owners from which to fetch the key's object: if several owners report the same hash, only one is listed. */
+  /** The owners from which to fetch the key's object: one owner for each distinct version of the object. */
   readonly owners: readonly NodeId[];
 }
 
@@ -48,7 +48,7 @@ export interface OwnerObjects extends Pick<Objects, "entries" | "done"> {
 
 const MOST_AT_ONCE = 16;
 
-/** Whether a replica lacked no data during a listing. If it lacks data, a read before or after the listing fails. */
+/** Whether a replica's copy of a partition was complete both before and after the replica answered a listing. */
 function isComplete(before: ReadAnswer, after: ReadAnswer): boolean {
   return before.ok && after.ok;
 }
@@ -58,7 +58,7 @@ function hasAll({ entries, done }: Pick<Objects, "entries" | "done">): boolean {
   return done > 0 && entries.length === done;
 }
 
-/** Merges the owners' pages of keys. Stops at the earliest end of a page, because later keys may be missing. */
+/** Merges the owners' pages of keys, up to the page that ends first. Later keys are not yet known from all owners. */
 function merged(pages: readonly OwnerPage[]): Part<Candidate> {
   const next = earliest(pages.map((page) => page.next));
   const all = pages
@@ -84,7 +84,7 @@ export function first<K extends { readonly key: Uint8Array }>(
   return keys.length <= most ? { keys, next } : { keys: keys.slice(0, most), next: keys[most - 1]!.key };
 }
 
-/** Drops deleted and expired keys from `part`. If an owner's answer ends early, also drops the keys after its end. */
+/** Drops deleted and expired keys from `part`. Cuts `part` off at the first key that an owner has left unanswered. */
 function existing(
   part: Part<Candidate>,
   answers: readonly OwnerObjects[],
@@ -116,7 +116,7 @@ function existing(
  */
 export function named(parts: readonly Part<Pick<Found, "key">>[]): Part<Named> {
   const [next = null] = parts.flatMap((part) => part.next ?? []).sort((a, b) =>
-    // If one range stops at a key and another among that key's items, resume at the item, so that no item is skipped.
+    // If one range ends at a key and another at one of that key's items (such as a hash field), resume at the item.
     compareBytes(nameOf(a), nameOf(b)) || Number(isItemKey(b)) - Number(isItemKey(a))
   );
   const end = next && nameOf(next);
@@ -183,7 +183,7 @@ function earliest(ends: readonly (Uint8Array | null)[]): Uint8Array | null {
   return end;
 }
 
-/** Decisions that a test can replace to plant a bug. */
+/** The decision functions of key listing. A test can replace one with a faulty version to simulate a bug. */
 export const LISTING_CORE = { isComplete, hasAll, merged, existing, isEmpty };
 
 export type ListingCore = typeof LISTING_CORE;

@@ -13,7 +13,7 @@ export type Place = {
 
 /** Asks for the next keys of a listing. */
 export type ListRequest = {
-  /** `next` of the previous answer; null to begin a listing. */
+  /** Where the listing continues: the field `next` of the previous answer. Null to begin a listing. */
   readonly place: Place | null;
   /** Only keys that begin with these bytes are listed. */
   readonly prefix: Uint8Array;
@@ -34,7 +34,7 @@ export type ListedKey = {
 /** The next keys of a listing. `keys` may be empty although more keys follow. */
 export type Listed = {
   readonly ok: true;
-  /** Ordered by partition, and within a partition by key. */
+  /** The listed keys, ordered by partition, and within a partition by key. */
   readonly keys: readonly ListedKey[];
   /** The place at which the next request continues; null if the listing is complete. */
   readonly next: Place | null;
@@ -49,7 +49,7 @@ export type ItemsRequest = {
   readonly type: number;
   /** The first item name that may be in the answer: `next` of the previous answer. Null: begin with the first item. */
   readonly from: Uint8Array | null;
-  /** All item names in the answer are less than this one. Null: up to the last item. */
+  /** The item name before which the listing stops. Null: list up to the last item. */
   readonly to: Uint8Array | null;
   readonly most: number;
   readonly timeoutMs: number;

@@ -13,7 +13,7 @@ import { compareBytes, encodeUtf8 } from "../runtime/bytes.ts";
 import type { Listed, ListRequest, Place } from "./listing_protocol.ts";
 import { rangeOf } from "./range.ts";
 
-/** Narrows the prefix of a request to the keys that the user may read. `user` is null if nobody has to log in. */
+/** Narrows the key prefix of a listing request to the keys that `user` may read. A null user may read all keys. */
 export function narrowed(user: User | null, request: ListRequest): ListRequest | Failure {
   const { prefix } = request;
   const own = prefixesOf(user);

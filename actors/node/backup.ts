@@ -123,9 +123,9 @@ async function fill(
 ): Promise<NewManifest> {
   const { disk, clock } = environment;
   const takenAt = new Date(clock.wall()).toISOString();
-  // The store is copied after the journal, so it may lose data that the journal's copy does not know of. Watch the
-  // journal during the whole backup, because a loss may be repaired again before the backup ends. A new ring also
-  // counts as a loss, because the node may then drop partitions that it owns in the copied ring.
+  // The journal is copied first, so its copy does not record data that the store loses later during the backup. Watch
+  // for such a loss until the backup ends. Treat a ring change as a loss too, because the node may then drop
+  // partitions.
   const { epoch } = loadVote(journal).ring;
   let mayLackData = false;
   using _watching = journal.watch(() => {
@@ -134,8 +134,8 @@ async function fill(
   await journal.copyTo(journalDirectory(directory));
   await mark(directory, environment);
   const { keys } = await copyStore(storeDirectory(directory, engine), onProgress);
-  // `mark` records whether the backup is complete, and then flags it as possibly lacking writes. A second call sees
-  // this flag, and therefore records that the backup is incomplete.
+  // Record that the backup is incomplete. A second call of `mark` does this: it finds the flag "may lack writes" that
+  // the first call has set.
   if (mayLackData) await mark(directory, environment);
   await disk.syncDirectory(directory);
   return { ...describe(), directory: path, takenAt, engine, keys, files: filesBelow(disk, directory) };
@@ -143,7 +143,7 @@ async function fill(
 
 async function mark(directory: string, environment: Environment): Promise<void> {
   await markAsBackup(directory, environment);
-  // Remove the lock file: a user who may only read the backup could not lock it, and would fail to open the backup.
+  // Remove the lock file. If it existed, a user with read-only access could not lock it, and so not open the backup.
   environment.disk.remove(`${journalDirectory(directory)}/lock`);
 }
 

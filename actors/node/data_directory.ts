@@ -41,7 +41,7 @@ export function openJournal(
   });
 }
 
-/** Mark a backup of a data directory as possibly out of date; see `trust.ts`. */
+/** Records in a backup's journal that a node restored from the backup may lack data; see `trust.ts`. */
 export async function markAsBackup(path: string, environment: JournalEnvironment): Promise<void> {
   await using journal = await openJournal({ path }, environment);
   const wasComplete = savedTrust(journal).missing === "nothing";
@@ -89,12 +89,12 @@ export async function saveVote(journal: NodeJournal, vote: Uint8Array): Promise<
   const before = loadVote(journal).ring;
   await journal.set(VOTE, vote);
   const { clusterId, epoch } = loadVote(journal).ring;
-  // Remove the old ring from the journal. Otherwise, if the new one is damaged on disk, the node would go back to the
-  // old one, and could even believe that it is the only member.
+  // Erase the old ring from the journal. Otherwise the node would fall back to the outdated ring if the record of the
+  // new ring were damaged.
   if (clusterId !== before.clusterId || epoch !== before.epoch) await journal.forgetReplaced();
 }
 
-/** Returns functions that load and save this node's pending join request: mainly the address that it was sent to. */
+/** Returns functions that load and save this node's pending request to join a cluster. */
 export function askedOf(journal: NodeJournal): OperatorOptions["asked"] {
   return {
     load: () => {

@@ -34,7 +34,7 @@ const OUTLIVED = "outlived";
 const OWN = new Set([IDENTITY, START_NUMBER, BOOTS, BIRTH, OUTLIVED]);
 const BOOT_BYTES = 8;
 const savedBoots = array(null, hex(BOOT_BYTES));
-/** How many boot ids the journal keeps, the newest ones. Each start of the node draws a new boot id. */
+/** The maximum number of boot ids in the journal. A boot id is a random id for one start of the node's process. */
 const MOST_BOOTS = 200;
 /** The journal is compacted when it reaches both this size and four times the size of its live values. */
 const REWRITE_BYTES = 1024 * 1024;
@@ -42,7 +42,7 @@ const REWRITE_BYTES = 1024 * 1024;
 const COPIES = 2;
 
 export interface NodeJournalOptions extends Omit<JournalOptions, "sync"> {
-  /** Values to store if the journal turns out to be damaged. They mark the node as unreliable. Default: none. */
+  /** Values to store if the journal is damaged. They mark the node's data and Paxos votes as unreliable. */
   readonly doubts?: readonly Fact[];
   /** The names of values that must exist. If damage has destroyed one, the journal does not open. Default: none. */
   readonly vital?: readonly string[];
@@ -79,7 +79,7 @@ export async function openNodeJournal(options: NodeJournalOptions): Promise<Node
     facts.set(IDENTITY, identity).set(START_NUMBER, bytesOf(u64, startNumber)).set(BOOTS, boots);
     const birth = journal.birthMs === null ? null : encodeUtf8(String(journal.birthMs));
     if (startNumber === 1 && birth !== null) facts.set(BIRTH, birth);
-    // Write each of the node's settings and ids to the journal again, so that damage in one place cannot destroy it.
+    // Append a second copy of every current value to the journal, so that damage in one place cannot destroy a value.
     for (const fact of facts) journal.append(FACT_RECORD, encodeFact(fact));
     await journal.sync();
     return new NodeJournal(journal, facts, birth);
@@ -98,7 +98,7 @@ export class NodeJournal implements AsyncDisposable {
   #closing: Promise<void> | null = null;
   readonly #listeners = new Set<() => void>();
 
-  /** @param birth when the directory was created; null if the file system does not store this time */
+  /** Wraps an open journal. `birth` is the directory's creation time, or null if the file system does not store it. */
   constructor(
     readonly journal: Journal,
     readonly facts: Map<string, Uint8Array>,
@@ -159,7 +159,7 @@ export class NodeJournal implements AsyncDisposable {
    * the journal lacks. Saves that start, and raises the start number above it.
    */
   async outlive({ startNumber, bootId }: ProcessStart): Promise<void> {
-    // Include values that are not durable yet. Otherwise this call could undo an earlier call of `outlive`.
+    // Include values that are not durable yet, or this call could lower a start number that is still being saved.
     const newest = new Map([...this.facts, ...this.#pending]);
     const next = Math.max(decodeCount(newest.get(START_NUMBER)), startNumber + 1);
     const [own, ...past] = decodeBoots(newest.get(BOOTS));
@@ -169,8 +169,8 @@ export class NodeJournal implements AsyncDisposable {
   }
 
   /**
-   * Whether {@link outlive} has saved a start number above `startNumber`. If so, the node has already learned that its
-   * directory is an older copy, and has begun to fetch the missing data.
+   * Whether {@link outlive} was called with a start number above `startNumber`. If so, the node already knows that its
+   * data directory is an older copy.
    */
   hasOutlived(startNumber: number): boolean {
     return startNumber < decodeCount(this.facts.get(OUTLIVED));
@@ -225,8 +225,8 @@ export class NodeJournal implements AsyncDisposable {
   }
 
   /**
-   * Rewrite the journal so that it holds only current values. Otherwise damage to a value's newest record could bring
-   * back the value that this record has overwritten.
+   * Rewrite the journal without its overwritten values. Otherwise an overwritten value could become current again if
+   * the record that replaced it is damaged.
    */
   async forgetReplaced(): Promise<void> {
     await this.#rewriting;
@@ -261,7 +261,7 @@ export class NodeJournal implements AsyncDisposable {
       await this.journal.sync();
       await this.journal.removeBefore(segment);
     } catch {
-      // A failed rewrite loses nothing: the old segments remain. If writes now fail, `refusing` says why.
+      // A failed rewrite loses nothing, because the old segments of the journal remain.
     }
   }
 

@@ -79,8 +79,8 @@ export function materialsOf(
     env.log.error(trust.now.mayVote ? MISSED_ROUND : OLDER_COPY, facts);
     collection.forgetReports();
     const told = system.ref<ReplicaStoreProtocol>("replica_store").tell("loseAll", {});
-    // The store serves nothing until it has marked its partitions as outdated. If its mailbox is full, crash the store:
-    // it also marks them when it restarts.
+    // The store must handle `loseAll` before it serves data again. If the store's mailbox is full, crash the store: a
+    // restart also marks its partitions as outdated.
     if (told === "overloaded") system.crash("replica_store", new Error(OLDER_COPY));
   };
   const budget = new Budget(env.clock);
@@ -251,29 +251,27 @@ export function duplicate({ facts }: NodeState): string {
 }
 
 /**
- * Called when a member remembers a start of this node that is missing in this node's journal. Then the data directory
- * is an older copy, and may lack acknowledged writes and votes on changes of the ring. So the node fetches all data
- * from the other members, and no longer votes.
+ * Called when a member remembers a run of this node that the node's journal has no record of. The data directory is
+ * then an older copy. So the node fetches all data again, and no longer votes on ring changes.
  */
 export async function onForgotten(
   { env, journal, state, system }: Materials,
   start: ProcessStart,
 ): Promise<void> {
   const { startNumber, bootId } = start;
-  // Several members may report the same forgotten start. Handle each start only once.
+  // Several members may report the same earlier run of this node. Handle each run (`bootId`) only once.
   const isKnown = journal.pastBootIds.includes(bootId) && journal.startNumber > startNumber;
   if (isKnown || state.learning.has(bootId)) return;
   state.learning.add(bootId);
   try {
-    // A member that runs on an older copy itself may report a start from before this node last fetched all data. Do not
-    // mark the partitions as outdated again: if two owners both have outdated copies, they merge these copies, and
-    // deleted values come back.
+    // Do not mark the partitions as outdated again for a run from before this node last fetched all data. A needless
+    // mark is harmful: if two owners both have outdated copies, they merge these copies, and deleted values come back.
     if (!journal.hasOutlived(startNumber)) await state.trust.note({ kind: "forgotStart" });
     await journal.outlive(start);
     system.ref<GossiperProtocol>("gossiper").tell("outlive", { startNumber: journal.startNumber });
     for (const { id } of state.ring.members) state.dial(id);
   } catch (error) {
-    // Members refuse this node until the save succeeds. Each refusal calls this function, which retries the save.
+    // The other members refuse this node's handshakes until the save succeeds. Each refusal retries the save.
     env.log.error("cannot save that the directory is an older copy; trying again", { error: String(error) });
   } finally {
     state.learning.delete(bootId);

@@ -32,7 +32,7 @@ export class Reserve {
   #timer: Timer | null = null;
   #againMs = AGAIN_MIN_MS;
 
-  /** @param fullBytes how much space to reserve; 0: reserve no more space, but use space that is already reserved */
+  /** Creates a reserve of `fullBytes` bytes of disk space. With 0, it only uses space that was reserved earlier. */
   constructor(
     readonly environment: Pick<Environment, "disk" | "clock" | "log">,
     readonly directory: string,
@@ -182,9 +182,9 @@ export class Reserve {
 const LOG = /\.log(\.tmp)?$/;
 
 /**
- * Returns a disk that frees reserved space when a write finds the disk full. Writes to logs may use this space only
- * while `isForLogs` returns true, which is before the store accepts client writes. Other files may always use it,
- * because the store writes them to free more space.
+ * Returns a disk that frees reserved space when a write finds the disk full. Writes to log files may use this space
+ * only while `isForLogs` returns true: until the store accepts client writes. Writes to other files, such as the output
+ * of a compaction, may always use it.
  */
 export function reserveDisk(disk: Disk, reserve: Reserve, isForLogs: () => boolean = () => true): Disk {
   /** Runs the disk operation `change`, which needs at most `sizeBytes`. On a full disk, frees space and retries. */

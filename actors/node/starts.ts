@@ -24,7 +24,7 @@ import type { NodeJournal } from "./node_journal.ts";
 import { type Introduction, type ProcessStart, processStart } from "../gossiper/facts.ts";
 
 const savedStarts = array(null, processStart);
-/** The most process starts that are remembered for one node. Further starts reported by other members are ignored. */
+/** The maximum number of process starts remembered per node. Further starts that gossip reports are ignored. */
 const MOST_STARTS = 64;
 
 export class Starts {
@@ -34,15 +34,15 @@ export class Starts {
   constructor(readonly journal: Pick<NodeJournal, "get" | "set">) {}
 
   /**
-   * Detects a connecting node that runs on an old copy of its disk. A node's handshake lists its process starts.
-   * Returns the latest start that this node remembers but the handshake lacks; null if there is none.
+   * Detects a connecting node that runs on an old copy of its disk. Its handshake lists its past process starts.
+   * Returns the latest start of that node that is known here and missing from the list; null if there is none.
    */
   forgottenBy({ nodeId, bootId, pastBootIds }: Introduction): ProcessStart | null {
     const isForgotten = (one: ProcessStart) => one.bootId !== bootId && !pastBootIds.includes(one.bootId);
     return this.#of(nodeId).findLast(isForgotten) ?? null;
   }
 
-  /** Saves the boot id and start number of a node that has connected. If the disk fails, they stay only in memory. */
+  /** Saves the id and number of a connecting node's current process start. If saving fails, they stay in memory. */
   async onIntroduced({ nodeId, startNumber, bootId }: Introduction): Promise<void> {
     const known = this.#of(nodeId);
     if (known.length !== 1 || known[0]!.bootId !== bootId) {

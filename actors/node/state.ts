@@ -57,9 +57,9 @@ export class NodeState {
   /** Why the node does not serve normally, for example `draining`; null if it does. */
   condition: string | null = null;
   readonly trust: TrustKeeper;
-  /** Members may report starts that this node forgot in a restore. These boot ids are being saved right now. */
+  /** Boot ids of this node's earlier runs that were missing from its restored journal, and are being saved now. */
   readonly learning = new Set<string>();
-  /** Remembers each start of the other nodes. A node that has forgotten a start runs on an older copy of its disk. */
+  /** Remembers the boot ids of the other nodes, to detect a node that restarts from an older copy of its disk. */
   readonly starts: Starts;
   readonly addresses: Addresses;
   readonly clocks: ClusterClock;
@@ -154,7 +154,7 @@ export class NodeState {
     if (parseAddress(address) !== null) this.addresses.onIntroduced({ node, life: startNumber, address });
   }
 
-  /** Whether the member `node` has kept refusing this node as a `duplicate-id` for at least {@link DUPLICATE_MS}. */
+  /** Whether the member `node` has reported for {@link DUPLICATE_MS} that another process uses this node's id. */
   isDuplicate(node: NodeId, code: string | undefined): boolean {
     if (code !== "duplicate-id") {
       this.#refusedSince.delete(node);
@@ -209,12 +209,12 @@ export class NodeState {
   }
 }
 
-/** Why a node has stopped, as a text for people: it was removed from the cluster, or has left it as planned. */
+/** The message with which a node stops after it was removed from the cluster. */
 export const REMOVED =
   "this node was removed from the cluster and stops; start it with an empty directory to join again";
 export const LEFT = "it has left the cluster, and holds nothing any more";
 
-/** How long a stopping node waits for the requests under way, and how often it checks whether they have ended. */
+/** How long a stopping node waits for running requests to end. */
 export const DRAIN_MS = 5_000;
 const DRAIN_POLL_MS = 20;
 

@@ -16,7 +16,7 @@ import { mayHaveLost, trustInStore } from "./trust.ts";
 /** The journal saves the ids of the replica store and the hint store under these names, to detect a replaced store. */
 const STORE = "store";
 const HINTS = "hints";
-/** The journal saves this in place of a store's id if the store keeps its data only in memory. */
+/** The placeholder that the journal saves as the id of a store that keeps its data only in memory. */
 const VOLATILE = encodeUtf8("volatile");
 
 const MIB = 1024 * 1024;
@@ -31,7 +31,7 @@ function memtableBytesOf(node: NodeId): number {
   return 32 * MIB - murmur3(encodeUtf8(node)) % (8 * MIB);
 }
 
-/** Decisions that a test can replace to plant a bug. */
+/** Functions that open the stores and judge their state. A test can replace them to simulate a bug. */
 export const NODE_MEMORY_CORE = {
   openEngine,
   openHints: (...[engine, options]: Parameters<typeof openEngine>): Promise<Engine> =>
@@ -63,10 +63,10 @@ export async function openStore(materials: Materials): Promise<Engine> {
     }
     const { facts, ...known } = compareId(journal, STORE, engine);
     const found = trustInStore(trust.now, { damage: engine.damageAtOpen, partitions, ...known }, core);
-    // Save a new store's id in the same record as the note that writes are missing. If a crash left only the id, the
-    // node would mistake the new, empty store for a complete one.
+    // Save a new store's id and the mark "writes are missing" atomically. If a crash saved only the id, the node would
+    // mistake the new, empty store for a complete one.
     const saved = trust.note({ kind: "storeChecked", ...found }, facts);
-    // Await the journal only if the store is new or may have lost data. An intact store opens even if saving fails.
+    // Wait for the save only if the store is new or may have lost data. An intact store opens even if saving fails.
     if (facts.length > 0 || found.missing !== "nothing" || found.outdated.length > 0) await saved;
   });
   reserve.refill();
@@ -74,7 +74,7 @@ export async function openStore(materials: Materials): Promise<Engine> {
 }
 
 /**
- * Opens the store with hints. `lossy`: hints may be missing.
+ * Opens the hint store's engine. In the result, `lossy` is true if hints may have been lost.
  *
  * @throws {Error} when the directory has hints of another engine
  */
@@ -88,7 +88,7 @@ export function openHintStore(materials: Materials): Promise<{ engine: Engine; l
   });
 }
 
-/** Opens a storage engine, and calls `note` before clients can write. `note` can record, e.g., that data was lost. */
+/** Opens a storage engine. Before clients can write, calls `note`, which records the store's state in the journal. */
 async function openIn<T>(
   { settings: { engine: name, sync, persist }, env, reserve, budget }: Materials,
   path: string,

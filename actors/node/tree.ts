@@ -25,7 +25,7 @@ import type { ReplicaStoreOptions } from "../replica_store/options.ts";
 import { replicaStore } from "../replica_store/replica_store.ts";
 import { ringManager, type RingManagerOptions } from "../ring_manager/ring_manager.ts";
 
-/** The process ends after more than this many restarts of actors within this time. */
+/** The process ends if actors restart more than `restarts` times within `withinMs`. */
 export const INTENSITY = { restarts: 10, withinMs: 30_000 } as const;
 
 export interface NodeParts {

@@ -29,28 +29,25 @@ export interface Trust extends Pick<SavedTrust, "missing" | "outdated"> {
   /** Whether the node may vote on the next ring. */
   readonly mayVote: boolean;
   /**
-   * Whether the stores may serve data. Other members must first check that the directory is not an older copy. If it
-   * is one, the store must first mark its partitions as outdated.
+   * Whether the stores may serve data. False until other members have checked whether the data directory is an older
+   * copy. For an older copy, also false until the store has marked its partitions as outdated.
    */
   readonly isConfirmed: boolean;
-  /** Whether the node knows the latest round of tombstone collection, so that it can refuse older objects. */
+  /** Whether the node knows the latest round of tombstone collection, so it can refuse objects of earlier rounds. */
   readonly knowsCollected: boolean;
-  /**
-   * Whether the node adopts the other members' round numbers of tombstone collection. Meanwhile `knowsCollected` is
-   * false, unless the node is the only member.
-   */
+  /** Whether the node must still learn from other members how many rounds of tombstone collection they have run. */
   readonly isLearningRounds: boolean;
-  /** Whether the stores may accept objects. */
+  /** Whether the replica store and the hint store may accept writes. */
   readonly mayTake: boolean;
 }
 
-/** The part of the {@link Evidence} that must survive a restart. The journal stores it (`trust_record.ts`). */
+/** The facts about a data directory that must survive a restart. The node's journal stores them (`trust_record.ts`). */
 export interface SavedTrust {
   /** Whether the node remembers every Paxos vote that it has cast on changes of the ring. */
   readonly remembersVotes: boolean;
-  /** Which acknowledged writes the store may lack. `last`: only the last ones before a crash. */
+  /** Which acknowledged writes the store may lack. `"last"` means only the writes made just before a crash. */
   readonly missing: "nothing" | "last" | "any";
-  /** The partitions that may still hold deleted values. `all` until the store has listed its partitions. */
+  /** The partitions that may still hold deleted values. `"all"` means that every partition may. */
   readonly outdated: readonly number[] | "all";
   /**
    * Whether the node knows the latest round numbers of tombstone collection. `new`: the node has just joined.
@@ -59,7 +56,7 @@ export interface SavedTrust {
   readonly rounds: "sure" | "new" | "doubted";
 }
 
-/** The saved state of a node that has forgotten no votes, writes, deletes or rounds of tombstone collection. */
+/** The state to save for a node whose data directory is intact and up to date. */
 export const FULL_TRUST: SavedTrust = {
   remembersVotes: true,
   missing: "nothing",
@@ -67,7 +64,7 @@ export const FULL_TRUST: SavedTrust = {
   rounds: "sure",
 };
 
-/** The saved state of a node that may have forgotten anything: after a restore, a rollback or journal damage. */
+/** The state to save for a node whose data directory may be outdated: after a restore, a rollback or journal damage. */
 export const NO_TRUST: SavedTrust = {
   remembersVotes: false,
   missing: "any",
@@ -86,46 +83,46 @@ export interface PlaceInRing {
 
 /** The facts that show whether a node's data directory is up to date. They are collected from the node's start on. */
 export interface Evidence extends SavedTrust, PlaceInRing {
-  /** Whether the data directory was moved or restored. False again once all members have checked it. */
+  /** True if the data directory was moved or restored, until all members have checked that it is up to date. */
   readonly isCopy: boolean;
   /** Whether the node was the only member at its start. Then no other node can tell that its directory is outdated. */
   readonly wasAlone: boolean;
-  /** Members that have accepted the node in a handshake. Unless `isCopy` is set, one is enough and only one is kept. */
+  /** The members that have accepted a handshake from this node. Unless `isCopy` is set, only the first is kept. */
   readonly acceptedBy: readonly NodeId[];
-  /** Whether the node has compared its round numbers of tombstone collection with those of another member. */
+  /** Whether the node has checked with another member that it missed no round of tombstone collection. */
   readonly hasComparedRounds: boolean;
 }
 
 /** An event that changes how far a node may rely on its data directory. */
 export type TrustEvent =
-  /** The ring has changed. `isOtherCluster`: the node has just entered this cluster. */
+  /** The ring has changed. `isOtherCluster` is true if the node has just entered a different cluster. */
   | PlaceInRing & { readonly kind: "ring"; readonly isOtherCluster: boolean }
   /** A member has accepted this node in a handshake. */
   | { readonly kind: "accepted"; readonly member: NodeId }
-  /** The node has compared its round numbers of tombstone collection with those in another member's gossip. */
+  /** The node has checked another member's gossip for rounds of tombstone collection that the node has missed. */
   | { readonly kind: "comparedRounds" }
   /** The node has adopted the latest round numbers of tombstone collection from the other members. */
   | { readonly kind: "learnedRounds" }
   /** All members have accepted the moved or restored data directory, and the journal has saved this fact. */
   | { readonly kind: "settled" }
-  /** A member remembers a start of this node that is missing in this node's journal: the directory is an older copy. */
+  /** The data directory is an older copy: a member remembers a run of this node that the directory has no record of. */
   | { readonly kind: "forgotStart" }
   /** The other members have finished a round of tombstone collection that this node does not know. */
   | { readonly kind: "missedRound" }
-  /** An operator lets the node vote on rings again. `actors/operator/restore_votes.ts` explains when this is safe. */
+  /** An operator lets the node vote on ring changes again: see `actors/operator/restore_votes.ts`. */
   | { readonly kind: "voteRestored" }
-  /** The store reports which data it may lack or hold in a stale form: when it opens, and after a disk rollback. */
+  /** The store reports whether it may lack writes, and which of its partitions may still hold deleted values. */
   | StoreTrust & { readonly kind: "storeChecked" }
   /** The store has lost records. */
   | { readonly kind: "lostWrites" }
   /** The store has fetched all missing writes from the other owners. */
   | { readonly kind: "refilled" }
-  /** The store has a new list of the partitions that may be outdated. */
+  /** The store has updated its list of the partitions that may still hold deleted values. */
   | { readonly kind: "outdated"; readonly partitions: readonly number[] };
 
 /**
- * Returns what a starting node knows about the state of its data directory. `hasRounds`: the node has saved how far
- * this cluster has come in collecting tombstones.
+ * Returns what a starting node knows about the state of its data directory. `hasRounds` is true if the node has saved
+ * this cluster's progress in tombstone collection.
  */
 export function atStart(
   saved: SavedTrust,
@@ -136,9 +133,9 @@ export function atStart(
   return { ...saved, ...found, rounds, wasAlone, acceptedBy: [], hasComparedRounds: false };
 }
 
-/** Applies an event to what a node knows about its directory. A frequent event without news returns `known` itself. */
+/** Returns the facts about the data directory, updated with an event. May return `known` itself if nothing changes. */
 export function after(known: Evidence, event: TrustEvent): Evidence {
-  // The directory may be an older copy. Ignore the store's reports of repairs until it has checked all its partitions.
+  // After a rollback, ignore the events `refilled` and `outdated` until the store has checked all its partitions.
   const isStoreBehind = known.outdated === "all";
   switch (event.kind) {
     case "ring": {
@@ -158,9 +155,8 @@ export function after(known: Evidence, event: TrustEvent): Evidence {
     case "forgotStart":
       return { ...known, ...NO_TRUST };
     case "missedRound":
-      // A missed round usually reveals an older copy of the directory. But a joining node may miss one with an intact
-      // directory, so it may still vote: a member may admit the node, crash, start with the old ring, and finish rounds
-      // without the node (seed 9501037).
+      // A missed round of tombstone collection usually means that the data directory is an older copy. A joining node
+      // keeps its right to vote, because it can miss a round with an intact directory (simulation seed 9501037).
       return { ...known, ...NO_TRUST, remembersVotes: known.isJoining && trustOf(known).mayVote };
     case "voteRestored":
       return { ...known, remembersVotes: true };
@@ -187,15 +183,14 @@ export function trustOf(known: Evidence): Trust {
     isConfirmed,
     knowsCollected,
     isLearningRounds: rounds !== "sure",
-    // A new member accepts objects at once: it has not yet promised to refuse objects of old collection rounds.
+    // A new member accepts writes at once, even before it knows the cluster's progress in tombstone collection.
     mayTake: isConfirmed && (knowsCollected || rounds === "new"),
   };
 }
 
 /**
- * Whether the members had the chance to notice that this node's directory is an older copy. A handshake reveals a
- * forgotten start of the node, and gossip reveals a missed round of tombstone collection. One handshake is enough,
- * unless the directory was moved or restored: then all members must accept the node.
+ * Whether other members have checked if this node's data directory is an older copy. The check needs gossip from one
+ * member, and a handshake with one member. A moved or restored directory needs a handshake with all members.
  */
 export function isChecked(known: Evidence): boolean {
   const { others, gone, isCopy, wasAlone, acceptedBy, hasComparedRounds } = known;
@@ -205,14 +200,14 @@ export function isChecked(known: Evidence): boolean {
 }
 
 /**
- * Returns the state to save for a backup that is restored into a new cluster. No member of that cluster can know more
- * than its backup does. `wasComplete`: the node had all acknowledged writes when the backup was made.
+ * Returns the state to save for a node whose backup is restored into a new cluster. `wasComplete` is true if the node
+ * had all acknowledged writes when the backup was made.
  */
 export function inNewCluster(wasComplete: boolean): SavedTrust {
   return wasComplete ? FULL_TRUST : { ...NO_TRUST, remembersVotes: true, rounds: "sure" };
 }
 
-/** Which writes a store may lack, and which of its partitions may be outdated. */
+/** Which acknowledged writes a store may lack, and which of its partitions may still hold deleted values. */
 export interface StoreTrust extends Pick<SavedTrust, "missing"> {
   readonly outdated: readonly number[];
 }
@@ -242,8 +237,7 @@ export function trustInStore(
   { damage, partitions, hadStore, isTheSame }: FoundStore,
   core: { readonly mayHaveLost: typeof mayHaveLost } = { mayHaveLost },
 ): StoreTrust {
-  // A truncated record at the end of the log counts as damage too. It may be an unacknowledged write, but it may also
-  // be an acknowledged write that was damaged. So the node fetches missing writes from the other owners.
+  // A truncated record at the end of the log counts as damage too, because it may have been an acknowledged write.
   const isDamaged = damage.some(({ kind }) => kind !== "rebuilt");
   const wasIncomplete = before.missing !== "nothing";
   const isLossy = core.mayHaveLost({ isDamaged, wasIncomplete, hadStore, isTheSame });

@@ -1,6 +1,6 @@
 /**
- * Holds a running node's `Trust`: how far it may rely on its data directory. Saves each change in the node's journal.
- * All decisions are in `trust.ts`.
+ * Keeps track of whether a node's data directory may lack writes, hold deleted values or have lost votes (`Trust`).
+ * Saves each change in the node's journal. All decisions are in `trust.ts`.
  */
 
 import type { Fact, NodeJournal } from "./node_journal.ts";
@@ -8,7 +8,7 @@ import { after, type Evidence, isChecked, type Trust, type TrustEvent, trustOf }
 import { trustRecord } from "./trust_record.ts";
 
 export class TrustKeeper {
-  /** How far the node may rely on its data directory now. An event changes this value at once, before it is saved. */
+  /** What may be missing or outdated in the data directory. Events update this value before they are saved. */
   now: Trust;
   /**
    * Called when the data directory turns out to be an older copy. The replica store must then mark its partitions as
@@ -18,10 +18,7 @@ export class TrustKeeper {
   #evidence: Evidence;
   /** The latest journal write that `save` has begun; null if there was none, or if it failed. */
   #saving: Promise<void> | null = null;
-  /**
-   * Tombstone collection rounds and store ids that are not durable yet. The saved `Trust` is only true together with
-   * these values, so `save` writes them in the same record.
-   */
+  /** The `alongside` entries of calls to `save` that are not durable yet. Each `save` writes all of them again. */
   readonly #unsaved = new Map<string, Uint8Array>();
   #isSettling = false;
 
@@ -32,9 +29,8 @@ export class TrustKeeper {
   }
 
   /**
-   * Records an event that changes how far the node may rely on its directory, and saves the result. `alongside` are
-   * other journal entries for the same record. If the journal fails, the promise rejects, and the next event repeats
-   * the write. So a caller may ignore the promise.
+   * Updates `now` for an event, such as a loss of data, and saves the result. The journal entries in `alongside` are
+   * saved atomically with it. If saving fails, the promise rejects, and the next event saves again.
    */
   note(event: TrustEvent, alongside: readonly Fact[] = []): Promise<void> {
     const before = this.#evidence;
@@ -48,7 +44,7 @@ export class TrustKeeper {
     return saving;
   }
 
-  /** Saves the node's `SavedTrust` and `alongside` in one journal record. After a failure, the next call saves both. */
+  /** Saves the data directory's state and the entries in `alongside` atomically. The next call retries a failure. */
   save(alongside: readonly Fact[]): Promise<void> {
     for (const [name, bytes] of alongside) this.#unsaved.set(name, bytes);
     const saving = this.#saving = this.journal.setAll([...this.#unsaved, ...trustRecord(this.#evidence)]);
@@ -58,8 +54,8 @@ export class TrustKeeper {
   }
 
   /**
-   * If the data directory was moved or restored, and all members have now accepted this node, saves this fact in the
-   * journal. After a failure, the next event retries.
+   * Records in the journal that all members have accepted this node's moved or restored data directory. Does nothing
+   * until they have. If saving fails, the next event tries again.
    */
   #settle(): void {
     if (this.#isSettling || !this.#evidence.isCopy || !isChecked(this.#evidence)) return;

@@ -13,12 +13,12 @@ const VOTES = "abstains";
 const MISSING = "not-whole";
 const ROUNDS = "unsure";
 const OUTDATED = "suspects";
-/** On disk, a field stores the index of its value in one of these lists. Index 0 is stored as an empty field. */
+/** The possible values of three journal fields. A field stores its value's index, or is empty for index 0. */
 const VOTES_VALUES = [true, false] as const;
 const MISSING_VALUES = ["nothing", "any", "last"] as const;
 const ROUNDS_VALUES = ["sure", "doubted", "new"] as const;
 const partitionList = array(null, u16);
-/** In the field `OUTDATED`, this value means "all partitions". No encoded list of partitions is one byte long. */
+/** In the journal field `OUTDATED`, this byte means "all partitions". A real list has two bytes per partition. */
 const ALL = Uint8Array.of(1);
 
 /** Encodes a {@link SavedTrust} as journal fields. The caller saves them with one call of `NodeJournal.setAll`. */
@@ -34,8 +34,8 @@ export function trustRecord({ remembersVotes, missing, rounds, outdated }: Saved
 }
 
 /**
- * Reads the marks that say whether the node may have lost votes, writes or deletes. An absent mark means that nothing
- * was lost. A mark with an unknown value counts as a loss.
+ * Reads from the journal whether the node may have lost Paxos votes, writes or deletes. An absent field means that
+ * nothing was lost. A field with an unknown value counts as a loss.
  */
 export function savedTrust(journal: Pick<NodeJournal, "get">): SavedTrust {
   const field = <T>(values: readonly T[], name: string) => values[journal.get(name)?.[0] ?? 0] ?? values[1]!;

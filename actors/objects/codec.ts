@@ -39,7 +39,7 @@ import { isContentType, type Sibling, sizeBytes, type StoredObject } from "./obj
 import type { ActorId, EncodedObject } from "./ids.ts";
 import { isTally } from "./tally_codec.ts";
 
-/** Version 1 of the encoding, which is still read. It lists replaced writes by full request id, not by hash. */
+/** Version 1 of the encoding, which is still read. It stores the request ids of overwritten writes unhashed. */
 const LONG_VERSION = 1;
 const LONG_ENTRY_BYTES = 8 + ID_BYTES;
 const slab = new Slab(64 * 1024, 4 * 1024);

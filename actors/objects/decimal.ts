@@ -7,7 +7,7 @@
 const FRACTION_DIGITS = 17;
 /** The maximum number of digits before the decimal point. Clients may use doubles, which cannot hold longer numbers. */
 const WHOLE_DIGITS = 308;
-/** The longest text that is read as a number. Reading a text of a million digits would take seconds. */
+/** The maximum length of a text that is parsed as a number. Parsing a million digits would take seconds. */
 const TEXT_CHARACTERS = 1_024;
 
 const CANONICAL = /^-?(?:0|[1-9]\d{0,307})(?:\.\d{0,16}[1-9])?$/;

@@ -1,10 +1,10 @@
 /**
- * Names the versions that a store creates. The name is a dot: an actor id, and a counter that increases over all keys.
+ * Gives each new version a unique id, called a dot: an actor id, and a counter that increases over all keys.
  *
- * The store takes a new actor id at every start. Before a crash, it may have sent dots that it never stored. Or it may
- * have started from an older copy of its directory. If it went on counting under the old id, two different values could
- * get the same dot. The store could also claim to know what became of versions that it has lost (Riak's kv679). The
- * disadvantage is a longer clock: each key that the store writes after a start gets one more clock entry.
+ * The store takes a new actor id at every start, because it may have forgotten dots that it has issued. It may have
+ * sent them without storing them before a crash, or it may have been restored from a backup. Under the old id, two
+ * different values could get the same dot, and a new version could seem to replace a forgotten one (Riak's issue
+ * kv679). The cost is a longer version vector: each key that the store writes after a start gets one more entry.
  */
 
 import type { Random } from "../runtime/environment.ts";

@@ -18,12 +18,12 @@ import { CLOCK_ENTRY_BYTES } from "./layout.ts";
 import { ENTRY_BYTES, NONE, without } from "./replaced.ts";
 import { hasTally, shortened, tallyEntries } from "./tally.ts";
 
-/** An object is cleaned up only if it has at least this many old metadata entries, because a cleanup costs a write. */
+/** The minimum number of obsolete metadata entries for which it is worth rewriting an object to remove them. */
 export const LONG = 16;
-/** Skip the cleanup if an object's values are over 8 times as large as its old metadata. It would save too little. */
+/** Obsolete metadata is not worth removing if the object's values are more than this many times as large. */
 const MOST_TIMES = 8;
 /**
- * An object with this many unused version vector entries is cleaned up even if its values are large. Otherwise the
+ * With this many unused version vector entries, they are removed however large the object's values are. Otherwise the
  * vector could reach its maximum length.
  */
 const MANY_CLOCK_ENTRIES = 128;
@@ -34,9 +34,9 @@ export function isDeleted({ siblings }: Pick<StoredObject, "siblings">): boolean
 }
 
 /**
- * Whether an object has enough old metadata to be worth a cleanup. Old metadata means the ids of replaced writes,
- * version vector entries of actors that wrote no current sibling, and the increments of a counter. It must have at
- * least `least` entries, and must not be tiny compared to the values. Always false for a deleted key.
+ * Whether an object has enough obsolete metadata to be worth a rewrite: at least `least` entries, which are not tiny
+ * compared to the values. Entries are the ids of overwritten writes, unused version vector entries, and the increments
+ * of a counter. Always false for a deleted key.
  */
 export function hasLongHistory(object: StoredObject, least: number = LONG): boolean {
   const { clock, siblings, replaced } = object;
@@ -50,8 +50,8 @@ export function hasLongHistory(object: StoredObject, least: number = LONG): bool
 }
 
 /**
- * Returns the object without its old metadata: the ids of replaced writes and the unused version vector entries. It
- * also compacts a counter's list of increments. Returns null if the key is deleted, so the whole object can go.
+ * Returns the object without the ids of overwritten writes and without unused version vector entries. Also compacts a
+ * counter's list of increments. Returns null if the object has only tombstones.
  */
 export function withoutHistory(object: StoredObject): StoredObject | null {
   if (isDeleted(object)) return null;
@@ -61,7 +61,7 @@ export function withoutHistory(object: StoredObject): StoredObject | null {
   return { clock: clock.filter(({ actor }) => writers.has(actor)), siblings, replaced: NONE };
 }
 
-/** An object's old metadata: the version vector entries that no sibling uses, and the ids of replaced writes. */
+/** An object's obsolete metadata: version vector entries that no sibling uses, and the ids of overwritten writes. */
 export type History = Pick<StoredObject, "clock" | "replaced">;
 
 /** Returns a copy of the object's {@link History}. Keeping the copy does not keep the object's bytes in memory. */
@@ -74,8 +74,8 @@ export function historyOf(object: StoredObject): History {
 }
 
 /**
- * Removes the entries of `old`, an earlier {@link History} of the object, from the object. Newer entries stay: they may
- * still be needed to recognise older copies of the object. Returns `object` itself if nothing is removed.
+ * Removes from an object the obsolete metadata that is listed in `old`. Metadata that was added after `old` was
+ * recorded stays. Returns `object` itself if nothing is removed.
  */
 export function withoutOldHistory(object: StoredObject, old: History): StoredObject {
   const writers = writersOf(object);

@@ -7,5 +7,5 @@ export type ActorId = string;
 /** The id of one client write: 16 random bytes as 32 hex digits. All retries of the write have the same id. */
 export type RequestId = string;
 
-/** The object of one key, encoded as bytes: see `codec.ts`. */
+/** The stored state of one key (its versions and its version vector), encoded as bytes by `codec.ts`. */
 export type EncodedObject = Uint8Array;

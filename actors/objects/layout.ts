@@ -12,7 +12,7 @@ export const VERSION = 2;
 export const ID_BYTES = 16;
 const ID_DIGITS = 2 * ID_BYTES;
 
-/** Position of the clock entries, after the version byte and the number of clock entries. */
+/** Position of the version vector's entries in an encoded object, after the format version and the entry count. */
 export const CLOCK_AT = 3;
 /** Bytes of an entry of a version vector: actor id and counter. */
 export const CLOCK_ENTRY_BYTES: number = ID_BYTES + 8;
@@ -21,11 +21,11 @@ export const OBJECT_BYTES: number = CLOCK_AT + 2 + 4;
 
 // Positions of the fields in a sibling.
 export const FLAGS_AT = 10;
-/** Position of the CRC-32C of the value. */
+/** Position of the value's CRC-32C within an encoded sibling. */
 export const CRC_AT = 11;
-/** Position of the creation time. */
+/** Position of the creation time within an encoded sibling. */
 export const TIME_AT = 15;
-/** Position of the length of the value. */
+/** Position of the value's length within an encoded sibling. */
 export const LENGTH_AT = 23;
 export const REQUEST_AT = 27;
 /** Bytes of a sibling without its optional fields and its value. */
@@ -36,13 +36,13 @@ export const TOMBSTONE = 1;
 /** Flag: the write was retried and got extra version ids. Their count (two bytes) and the ids follow. */
 export const ALSO = 2;
 export const ALSO_BYTES = 10;
-/** Flag: the time at which the value expires follows. */
+/** Flag of a sibling: an optional field holds the time at which the value expires. */
 export const EXPIRES = 4;
-/** Flag: the content type follows, after its length (one byte). */
+/** Flag of a sibling: an optional field holds the content type, after its length (one byte). */
 export const TYPED = 8;
-/** Flag: the time at which the value was written follows. */
+/** Flag of a sibling: an optional field holds the time at which the value was written. */
 export const AGED = 16;
-/** Flag: the increments of a counter (its tally) follow, after their length (four bytes). */
+/** Flag of a sibling: an optional field holds the increments of a counter, after their length (four bytes). */
 export const TALLIED = 32;
 export const TIME_BYTES = 8;
 export const SIBLING_FLAGS: number = TOMBSTONE | ALSO | EXPIRES | TYPED | AGED | TALLIED;
@@ -57,7 +57,7 @@ export function valueAt(bytes: Uint8Array, at: number, flags: number): number {
   return at;
 }
 
-/** Converts the hex digit at `at` to 0..15. The low four bits of its ASCII code are 0..9 for 0-9, and 1..6 for a-f. */
+/** Returns the value (0 to 15) of the hex digit at position `at` of `id`. */
 function digitAt(id: string, at: number): number {
   const code = id.charCodeAt(at);
   return (code & 15) + 9 * (code >> 6);

@@ -1,7 +1,7 @@
 /**
- * Merges what two replicas know about one key. `object.ts` explains the rules. Merging is commutative, associative and
- * idempotent, as long as no list of replaced requests exceeds its maximum length. So replicas become equal in whatever
- * order they exchange their objects.
+ * Merges two replicas' objects for one key. `object.ts` explains the rules. Merging is commutative, associative and
+ * idempotent, so replicas become equal in whatever order they exchange their objects. This holds as long as no object's
+ * list of overwritten writes exceeds its maximum length.
  */
 
 import { type Clock, compareDots, covers, descends, type Dot, join } from "./version_vector.ts";
@@ -41,8 +41,8 @@ function sameWrite({ siblings }: StoredObject, { dot, requestId }: Sibling): Sib
 
 /**
  * Combines two replicas' copies of one client write. `own` and `other` are the version vectors of the objects that hold
- * `mine` and `theirs`. A retried write can have several version ids. Returns null if the write was overwritten: one
- * replica has seen one of these ids, according to its vector, but no longer has that id in its copy.
+ * `mine` and `theirs`. A retried write can have several version ids. If a replica's vector covers an id that only the
+ * other copy has, that replica has seen the write overwritten, and the result is null.
  */
 function combined(mine: Sibling, own: Clock, theirs: Sibling, other: Clock): Sibling | null {
   if (mine.also === undefined && theirs.also === undefined && compareDots(mine.dot, theirs.dot) === 0) {

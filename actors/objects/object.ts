@@ -83,7 +83,7 @@ export interface Sibling {
   readonly expiresMs?: number;
   /** The media type of the value, as its writer gave it. */
   readonly contentType?: string;
-  /** When the value was first written. Only set if this version keeps an earlier write's time: see `Write.ageMs`. */
+  /** When the value was first written. Only set if this version just changed the expiry or deleted an expired value. */
   readonly ageMs?: number;
   /** The increments that are added to the value of a counter, as `tally_codec.ts` encodes them. */
   readonly tally?: Uint8Array;
@@ -105,7 +105,7 @@ export interface Write extends Pick<Sibling, "dot" | "requestId" | "crc32c" | "w
   readonly context: Clock;
   /** The writer's own last write to the key. The writer has seen it, although `context` may not include it. */
   readonly own?: Dot | undefined;
-  /** If the key is a counter: the increments that the writer had seen. This write removes them from the sum. */
+  /** For a counter, the encoded increments that the writer had seen. This write removes them from the counter's sum. */
   readonly tally?: Uint8Array | undefined;
   /** The value, or null to delete the key. The value is not copied. */
   readonly value: Uint8Array | null;

@@ -26,7 +26,7 @@ import type { Sibling } from "./object.ts";
 /** The encoded list of replaced writes. Its bytes must not be changed. */
 export type Replaced = Uint8Array;
 
-/** A client write that was replaced. */
+/** A client write that a newer write has overwritten. */
 export type ReplacedWrite = Pick<Sibling, "requestId" | "wallMs">;
 
 /** Bytes of the creation time in an entry of the list. */
@@ -90,8 +90,8 @@ export function join(a: Replaced, b: Replaced): Replaced {
 }
 
 /**
- * Whether `list` is a prefix of the list `by`. A full list drops its oldest entries. So if `by` is full, the comparison
- * skips the entries of `list` that are older than the first entry of `by`.
+ * Whether `list` is a prefix of the list `by`. If `by` is at its maximum length, it may have dropped its oldest
+ * entries, so the comparison skips the entries of `list` that are older than all of `by`.
  */
 function isContinued(list: Replaced, by: Replaced): boolean {
   let from = 0;

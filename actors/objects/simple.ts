@@ -67,7 +67,7 @@ export function counterIn(record: EncodedObject, actor: ActorId): number {
  */
 export function replaces(newer: EncodedObject, older: EncodedObject): boolean {
   const clockEnd = CLOCK_AT + CLOCK_ENTRY_BYTES * u16At(newer, 1);
-  // `newer` must have the same list of overwritten writes as `older`, plus one last entry: the write in `older`.
+  // Both objects list the writes that they have overwritten. `newer` must list one more: the write that made `older`.
   const writes = u16At(newer, clockEnd) - 1;
   const lastAt = clockEnd + 2 + ENTRY_BYTES * writes;
   const olderAt = lastAt + 4;

@@ -71,9 +71,7 @@ export function counted(siblings: readonly Sibling[], nowMs = -Infinity): Siblin
   return { ...base, tombstone: false, value, crc32c: crc32c(value), wallMs };
 }
 
-/**
- * The state of a counter at the time `nowMs`. If its base value has expired, increments made after that still count.
- */
+/** Returns a counter's state at `nowMs`. If its base value has expired, only increments after the expiry count. */
 function counterAt(siblings: readonly Sibling[], nowMs: number): Counter {
   const counter = counterOf(siblings);
   const expiredMs = counter.base?.expiresMs ?? Infinity;
@@ -89,7 +87,7 @@ function counterAt(siblings: readonly Sibling[], nowMs: number): Counter {
   return { ...counter, base, changedMs: Math.max(counter.changedMs, expiredMs) + 1, entries };
 }
 
-/** Combines the siblings of a counter into one state. `seen`: further increments, from the client's context. */
+/** Combines the siblings of a counter, and the increments in the client's context (`seen`), into one state. */
 function counterOf(siblings: readonly Sibling[], seen?: Uint8Array): Counter {
   const tallies = seen === undefined ? [] : [decodeTally(seen)];
   let base: Sibling | null = null;
@@ -106,7 +104,7 @@ function counterOf(siblings: readonly Sibling[], seen?: Uint8Array): Counter {
 
 /**
  * Returns when a client last set a sibling's value or expiry time. For the tombstone of an expired value, it returns
- * the expiry time. So an increment that was made after the expiry counts as newer than the tombstone.
+ * the expiry time.
  */
 function changeOf({ tombstone, expiresMs, wallMs }: Sibling, tally: Tally | null): number {
   return tombstone && expiresMs !== undefined ? expiresMs : tally?.changedMs ?? wallMs;
@@ -131,8 +129,8 @@ function joined(tallies: readonly Tally[]): TallyEntry[] {
 /** Merges two copies of an actor's entry in a list of counter increments. */
 function joinedEntry(a: TallyEntry, b: TallyEntry): TallyEntry {
   const { actor, counter, total } = a.counter >= b.counter ? a : b;
-  // Setting the counter resets the increments up to `seenCounter`. Take the copy with the higher `seenCounter`.
-  // On a tie take the newer copy: compaction may have removed the entry in between, so that its sums restarted at 0.
+  // `seenCounter` is the number of the last increment that a client has reset by setting or deleting the counter. Take
+  // it from the copy where it is higher. On a tie, take it from the newer copy.
   const isSeenLater = a.seenCounter - b.seenCounter || a.counter - b.counter;
   const { seenCounter, seenTotal } = isSeenLater >= 0 ? a : b;
   return { actor, counter, total, seenCounter, seenTotal };
@@ -142,7 +140,7 @@ function sorted(entries: readonly TallyEntry[]): TallyEntry[] {
   return entries.toSorted((a, b) => a.actor < b.actor ? -1 : 1);
 }
 
-/** Whether an actor's entry has increments that still count, because no write or delete of the counter reset them. */
+/** Whether an actor's entry has increments that no client has reset by setting or deleting the counter. */
 function isOpen({ counter, seenCounter }: TallyEntry): boolean {
   return counter > seenCounter;
 }
@@ -215,7 +213,7 @@ function valueIn({ base }: Counter): Pick<Sibling, "value" | "crc32c" | "expires
   return base === null || base.tombstone ? NEW : base;
 }
 
-/** Adds `amount` to the sum of an actor. Returns null if `amount` is not a number, or if the sum would be too large. */
+/** Adds `amount` to an actor's sum. Returns null if the amount or the counter is not a number, or on overflow. */
 function incremented(counter: Summands, amount: string, { actor, counter: n }: Dot): TallyEntry[] | null {
   const [sum, added] = [sumOf(counter), unitsIn(amount)];
   if (sum === null || added === null || isTooLarge(sum + added)) return null;
@@ -228,9 +226,9 @@ function incremented(counter: Summands, amount: string, { actor, counter: n }: D
 }
 
 /**
- * Returns a counter's increments from `siblings` and `seen`, all marked as seen by the client; undefined if there are
- * none. Marked increments are not added to the value. A client gets this list in its context when it reads a counter. A
- * write that sets or deletes the counter stores the list, and so resets exactly these increments.
+ * Returns the increments in `siblings` and in the client's context (`seen`), all marked as reset; undefined if there
+ * are none. A client gets this list in its context when it reads a counter. If the client then sets or deletes the
+ * counter, the write stores the list, and these increments no longer count.
  */
 export function seenTally(
   siblings: readonly Sibling[],
@@ -251,8 +249,7 @@ function withAllSeen(entry: TallyEntry): TallyEntry {
 
 /**
  * Sums the increments of all writers of a counter into one entry, which has the reserved id {@link ALL}. The writers'
- * own entries stay, but no longer count. The version number of the combined entry is the creation time of the newest
- * sibling. Returns null if the sum is too large.
+ * own entries stay, but no longer count. Returns null if the sum is too large.
  */
 function addedUp({ entries, wallMs }: Counter): readonly TallyEntry[] | null {
   const single = entries.filter(({ actor }) => actor !== ALL);

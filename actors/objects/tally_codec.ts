@@ -10,13 +10,13 @@ import { ID_BYTES, putId, TIME_BYTES } from "./layout.ts";
 /** The increments that one actor (a store between two restarts) has made to a counter. The sums are decimal text. */
 export interface TallyEntry {
   readonly actor: ActorId;
-  /** The number of the version that the actor's last increment created (`Dot.counter`). */
+  /** The number (`Dot.counter`) of the version that this store's last increment created. */
   readonly counter: number;
-  /** The sum of the actor's increments up to version `counter`. */
+  /** The sum of this store's increments up to the version number `counter`. */
   readonly total: string;
-  /** The actor's increments up to this version number were reset: a client saw them, then overwrote the counter. */
+  /** This store's increments up to this version number no longer count, because a client overwrote the counter. */
   readonly seenCounter: number;
-  /** The sum of the actor's increments up to version `seenCounter`. */
+  /** The sum of this store's increments that no longer count: those up to the version number `seenCounter`. */
   readonly seenTotal: string;
 }
 
@@ -27,11 +27,11 @@ export interface Tally {
    * disagree on the base value or the expiry time, this time helps to decide which sibling is up to date.
    */
   readonly changedMs: number;
-  /** One entry for each actor, sorted by actor id; at least one. */
+  /** One entry for each store that has incremented the counter, sorted by the field `actor`. Never empty. */
   readonly entries: readonly TallyEntry[];
 }
 
-/** Bytes of an actor's entry without the digits of its two sums. */
+/** The encoded size of a {@link TallyEntry} in bytes, without the digits of `total` and `seenTotal`. */
 const ENTRY_BYTES = ID_BYTES + 2 * (8 + 2);
 
 export function encodeTally({ changedMs, entries }: Tally): Uint8Array {

@@ -12,7 +12,7 @@
 
 import type { ActorId } from "./ids.ts";
 
-/** The unique name of one write of a key: it was the n-th version that this actor created. */
+/** The unique id of one write: the actor that created the version, and that actor's counter. */
 export interface Dot {
   readonly actor: ActorId;
   /** The number of the version among all versions that the actor has created, over all keys: 1 to 2^53-1. */
@@ -59,7 +59,7 @@ export function covers(clock: Clock, dot: Dot): boolean {
   return dot.counter <= counterOf(clock, dot.actor);
 }
 
-/** Adds a write and all earlier writes of its actor. @throws {RangeError} when the counter is not 1 to 2^53-1 */
+/** Adds `dot` and all earlier writes of its actor to a clock. @throws {RangeError} when the counter is invalid */
 export function withDot(clock: Clock, dot: Dot): Clock {
   if (!isCounter(dot.counter)) {
     throw new RangeError(`a counter in a version vector must be 1 to 2^53-1, not ${dot.counter}`);

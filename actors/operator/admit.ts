@@ -41,8 +41,8 @@ export async function admit(self: Operator, candidate: Candidate): Promise<Admit
 async function letIn(self: Operator, candidate: Candidate): Promise<AdmitOutcome> {
   const { conflicts, collection, addresses } = self.options;
   const { member, replaces = null } = candidate;
-  // The ring may already list the joining node's id, but at another address. If that member is not alive, the joining
-  // node is the same member at a new address. If it is alive, the joining node runs on a copy of its data directory.
+  // The ring may list the joining node's id at another address. If that member is down, assume that it has moved to the
+  // new address. If that member is alive, the joining node is a duplicate with a copied data directory.
   const mayHaveMoved = await isAway(self, member.id);
   const isDone = ({ members, change }: Ring) =>
     members.some((one) => one.id === member.id && (mayHaveMoved || addresses.of(one) === member.address)) &&

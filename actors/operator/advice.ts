@@ -1,4 +1,4 @@
-/** Makes advice for operators: commands that help with a problem, each with its purpose in words. */
+/** Builds advice for operators. A piece of advice is a command that helps with a problem, and a text that says why. */
 
 import type { Ring } from "../ring_manager/ring.ts";
 import type { Help } from "./verdict.ts";
@@ -20,7 +20,7 @@ export function follow(address: string): Help {
   return run("watch", address, "nothing to do; to see when it ends");
 }
 
-/** Advises `restore-votes`, with the condition under which it is safe: see `restore_votes.ts`. */
+/** Returns the advice to run `restore-votes`, and says when that is safe. `condition` is put before the text. */
 export function restoreVotes(address: string, condition = ""): Help {
   const purpose =
     "make sure that all members are up and that no other node of this cluster is left, not even one " +

@@ -3,7 +3,7 @@
 import type { Refusal } from "../ring_manager/ring_protocol.ts";
 import type { Random } from "../runtime/environment.ts";
 
-/** The outcome of a backup. Some of its files may be hard links, which need no space of their own. */
+/** The outcome of a backup: the location and size of the finished backup, or the reason why it failed. */
 export type BackupOutcome = {
   readonly ok: true;
   readonly directory: string;

@@ -6,7 +6,7 @@ import { decodeObject, ObjectFormatError } from "../objects/codec.ts";
 import type { ReadAnswer } from "../replica_store/key_requests.ts";
 import type { EncodedObject, NodeId } from "../objects/ids.ts";
 
-/** The partition of a key, and its replicas in the order of preference, each with its copy. */
+/** The answer of `denamo explain`: a key's partition, its replicas in preference order, and the data on each. */
 export type Explanation = {
   readonly partition: number;
   readonly epoch: number;

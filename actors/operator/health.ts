@@ -13,9 +13,9 @@ import { type Facts, findProblems, type Reach } from "./problems.ts";
 import { Memory, type Verdict } from "./verdict.ts";
 
 export const LOOK_MS = 5_000;
-/** How long a check waits for the reports of other members. Short, because health probes wait for the check. */
+/** How long a health check waits for other members to report their problems. Short, so that probes do not time out. */
 const REPORT = { timeoutMs: 300 };
-/** The most members that a node with a vote asks for their reports in one check. */
+/** The maximum number of members that one health check asks for their problems, unless this node has lost its vote. */
 const MOST_ASKED = 10;
 
 export interface Look {
@@ -41,15 +41,15 @@ const CLUSTER_FAILURES = ["quorum-unmet", "timeout", "unavailable", "overloaded"
 
 export class Health {
   readonly #memory = new Memory();
-  /** The request counters at the last two health checks. A check evaluates the requests since the older of the two. */
+  /** The request counters at the last two health checks. Failures are counted from the older of these checks. */
   #counts: readonly [Counts, Counts] = [NO_REQUESTS, NO_REQUESTS];
   #failingSince: number | null = null;
 
   constructor(readonly self: Operator) {}
 
   /**
-   * Returns the node's state. Rejects if one of the node's actors does not answer. With `asksOthers`, the verdict also
-   * considers which other members can vote.
+   * Returns the node's state. Rejects if one of the node's actors does not answer. If `asksOthers` is true, also asks
+   * other members for their problems, to learn which members can vote on membership changes.
    */
   async look({ asksOthers = false } = {}): Promise<Look> {
     const { context, options, ringManager, replicaStore } = this.self;
@@ -77,7 +77,7 @@ export class Health {
     this.#counts = [this.#counts[1], countsOf(coordinator)];
     const { log, environment: { clock } } = this.self.context;
     const failing = verdict.problems.filter(({ severity }) => severity === "failing");
-    // A node refuses writes for a moment while it joins a cluster. That is not an error.
+    // A joining node briefly refuses writes. Do not log these refusals as an error.
     const isJoining = failing.every(({ code }) => code === "not-let-in") && this.self.candidacy.isAsking;
     if (failing.length > 0 && this.#failingSince === null && !isJoining) {
       this.#failingSince = clock.now() - Math.max(...failing.map(({ forMs }) => forMs));
@@ -99,9 +99,9 @@ export class Health {
     }
   }
 
-  /** Asks live members for their problems. A node without a vote asks all, because its advice depends on a majority. */
+  /** Asks live members for their problems. A node that cannot vote on ring changes asks all, to count the voters. */
   async #reports({ news, links, runtime }: Seen): Promise<Facts["reports"]> {
-    // Tools poll a starting node until it is ready. Their polls should not cause messages to other members.
+    // Skip the other members just after the start, when tools poll this node's health very often.
     if (runtime.status.uptimeMs < LOOK_MS && !runtime.hasLostVote) return new Map();
     const connected = new Set(links.filter((link) => link.connected).map(({ node }) => node));
     const asked = news.filter(({ node, liveness }) => liveness === "alive" && connected.has(node))
@@ -118,7 +118,7 @@ export class Health {
   async #incomplete({ current: { ring }, store }: Seen): Promise<ReadonlySet<number>> {
     if (store.suspects + store.notWhole === 0) return new Set();
     const { outdated, losses } = await this.self.replicaStore.ask("listIncomplete", {}, ASK);
-    // Leave out partitions that move in a membership change: they are still being copied, but have lost no write.
+    // Do not report partitions that move in a membership change: they are incomplete only until they are copied.
     const moving = new Set(ring.change?.motions.map(({ partition }) => partition));
     const lost = losses.map(({ partition }) => partition).filter((one) => !moving.has(one));
     return new Set([...outdated, ...lost]);

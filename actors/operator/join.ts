@@ -35,7 +35,7 @@ export async function join(
     return outcome;
   } finally {
     candidacy.isAsking = false;
-    // While the outcome of a join is unknown, this node may belong to the other cluster. So it refuses client writes.
+    // If the outcome of the join is unknown, ask the cluster again later. Until then, client writes stay refused.
     if (candidacy.inDoubtWith !== null) planToAsk(self);
     if (!candidacy.isJoining) self.ringManager.tell("refence", {});
   }
@@ -59,7 +59,7 @@ async function joinAlone(self: Operator, known: string, replaces: NodeId | null,
   candidacy.inDoubtWith = known;
   candidacy.replaces = replaces;
   const outcome = await ask(self, ring, known, replaces, planned);
-  // After a refusal, the join may still succeed: the members may still be voting on this node's earlier join request.
+  // The outcome can be unknown even after a refusal: the members may still be voting on an earlier join request.
   const isOpen = !outcome.ok &&
     (outcome.code === IN_DOUBT || inDoubtWith !== null && !DECIDES.has(outcome.code));
   if (!isOpen) await settle(self);
@@ -74,7 +74,7 @@ async function settle({ options, candidacy }: Operator): Promise<void> {
 /** Error code: the cluster may have admitted this node, but this node got no answer or cannot save the new ring. */
 const IN_DOUBT = "in-doubt";
 
-/** A refusal with one of these codes is final: it proves that this node's earlier requests to join failed, too. */
+/** Error codes that prove that a join has failed for good, including all earlier attempts. */
 const DECIDES: ReadonlySet<string> = new Set(["mismatch", "has-data", "removed", "already-joined"]);
 
 export async function askAgain(self: Operator, waitMs: number): Promise<void> {
@@ -193,7 +193,7 @@ async function ask(
 ): Promise<JoinOutcome> {
   const { options, replicaStore, ringManager, candidacy: { claim } } = self;
   const { member, directory, others, conflicts, collection, addresses } = options;
-  // Only an empty node can join. So if the store is empty, make it refuse client writes from here on.
+  // Only an empty node can join. If the store is empty, make it refuse client writes, so that it stays empty.
   const { holdsData } = await replicaStore.ask("fence", { raised: true, ifEmpty: true }, ASK);
   if (holdsData) {
     const { engine } = await replicaStore.ask("describe", {}, ASK);
@@ -235,7 +235,7 @@ async function alreadyJoined(
   if (replaces !== null && !isReplacing && !removed.includes(replaces)) {
     return refusal("already-member", "this node is a member already; only an empty one can replace a member");
   }
-  // The members' addresses may have changed. So ask the node at `known` for its id, and record its current address.
+  // The ring may list an outdated address for the member at `known`. Ask that member for its id, to update the entry.
   await others.identify(known).then((found) => addresses.onIntroduced(found), () => {});
   return { ok: true, epoch, members: addresses.located(members) };
 }

@@ -19,7 +19,7 @@ import type { ChangeOutcome, MovesView, Planned, Preview, PreviewRequest } from 
 
 /** How long a node tries to get a membership change agreed, including retries after losing to other proposers. */
 export const CHANGE_MS = 20_000;
-/** How long to wait for another membership change to end. Short, so that the caller is refused before it times out. */
+/** How long a new membership change waits for the current one to end. After this time, the new change is refused. */
 const LATER_MS = 3_000;
 const REBALLOT_MS = 300;
 const UNDER_WAY = "change-under-way";
@@ -93,7 +93,7 @@ export async function agree(
   return refusal("no-agreement", "the members did not agree on a new ring in time; try again");
 }
 
-/** Wraps `wish`, which plans the next ring. The wrapper refuses if `epoch` is set and the ring has another epoch. */
+/** Wraps `wish`, the function that plans the next ring, so that it refuses a plan made for another ring epoch. */
 export function asPlanned({ epoch }: Planned, wish: (ring: Ring) => Wish): (ring: Ring) => Wish {
   return (ring) => {
     if (epoch === undefined || epoch === ring.epoch) return wish(ring);
@@ -110,7 +110,7 @@ function unreachable(self: Operator, ring: Ring, missing: readonly NodeId[], fen
   return refusal("unreachable", `${who}; these do not: ${addressesOf(self, ring, missing)} (${why})`);
 }
 
-/** Ends a stalled vote on the next ring by proposing an unchanged ring. A stalled vote blocks client writes. */
+/** Ends an unfinished Paxos vote on the next ring, which can block client writes, by proposing an unchanged ring. */
 export async function inquire(self: Operator): Promise<void> {
   const { context } = self;
   const { clock, random } = context.environment;
@@ -183,7 +183,7 @@ export async function cancel(self: Operator): Promise<ChangeOutcome> {
   return outcomeOf(agreed);
 }
 
-/** Plans the first new ring of a membership change. If the cluster has no data (`isEmpty`), it is the final ring. */
+/** Plans the next ring for a membership change. In a cluster without data (`isEmpty`), this ring ends the change. */
 export function wishFor({ options }: Operator, ring: Ring, change: Change, isEmpty = false): Wish {
   const planned = plan(ring, change, (member) => options.addresses.of(member));
   if (planned.ok) return { next: isEmpty ? planned.next : planned.begun, fence: isEmpty };
@@ -235,7 +235,7 @@ export async function preview(self: Operator, request: PreviewRequest): Promise<
   };
 }
 
-/** Asks the member at `known` to preview a membership change. Refuses if this node holds data and so cannot join. */
+/** Asks the member at the address `known` to preview a change. Refuses if this node is alone and holds data. */
 async function previewAt(self: Operator, known: string, request: PreviewRequest): Promise<Preview> {
   const { member, directory, others } = self.options;
   const ring = await currentRing(self);

@@ -28,7 +28,7 @@ import { type ProtocolOf, record } from "../runtime/shape.ts";
 export type MemberState = Member & {
   readonly liveness: Liveness;
   readonly owns: number;
-  /** The number that the member raises to refute a suspicion. */
+  /** The member's incarnation number (SWIM). The member raises it to refute a suspicion that it has failed. */
   readonly incarnation: number;
   /** The time since the last news of the member; 0 for this node itself. */
   readonly silentMs: number;
@@ -74,7 +74,7 @@ export type NodeStatus = {
   readonly uptimeMs: number;
   /** How far the node's clock is ahead of most members' clocks; null if their time is unknown. */
   readonly clockAheadMs: number | null;
-  /** The HTTP address that other machines can use without encryption; null if there is none. */
+  /** The address of the node's HTTP port, if other machines can reach that port without TLS; otherwise null. */
   readonly openHttp: string | null;
   /**
    * `serving`, or a code for why the node does not serve normally: `draining`, `misplaced` (it belongs in another
@@ -87,7 +87,7 @@ export type NodeStatus = {
   readonly members: number;
   readonly alive: number;
   readonly underReplicated: boolean;
-  /** Whether the node may vote on ring changes. False if it may have forgotten a vote, or while it is `moved`. */
+  /** Whether the node may vote on ring changes. False while its data directory is unverified or may lack a vote. */
   readonly votes: boolean;
   readonly moves: MovesView | null;
   readonly coordinator: CoordinatorStatus;
@@ -152,7 +152,7 @@ export type PreviewRequest = {
   readonly id: NodeId | null;
   /** The node that joins. Null means the node that receives this request. */
   readonly member: Member | null;
-  /** The address of a member to forward this request to. Null if the node that gets the request is a member itself. */
+  /** The address of a member that computes the preview. Null means that the receiver computes it. */
   readonly known: string | null;
 };
 
@@ -177,7 +177,7 @@ export type MovesView = {
   readonly leaving: NodeId | null;
   readonly isGone: boolean;
   readonly copying: number;
-  /** The number of partitions that are already copied, but whose owners do not all know the new ring yet. */
+  /** The number of partitions that are copied, but wait until all their owners know the new ring. */
   readonly settling: number;
   /** How many bytes still have to be copied, approximately. */
   readonly bytesLeft: number;
@@ -195,7 +195,7 @@ export type AdmitOutcome =
 /** The questions and commands that the operator accepts from people, tools and other nodes. */
 export type OperatorProtocol = {
   status: [Record<never, never>, NodeStatus];
-  /** Returns only the verdict on the node's health. This is less work for the node than `status`. */
+  /** Returns only the node's problems and their severity. This is less work for the node than `status`. */
   health: [Record<never, never>, Verdict];
   clusterState: [Record<never, never>, ClusterState];
   overview: [Record<never, never>, Overview];
@@ -219,7 +219,7 @@ export type OperatorProtocol = {
   /** Starts a backup to an empty or new directory on this node's machine. */
   backup: [{ directory: string }, BackupBegun];
   backupProgress: [{ number: number }, BackupProgress];
-  /** Returns the spans that this node still has of the request with this trace id. */
+  /** Returns the trace spans that this node has kept for the request with this trace id. */
   trace: [{ id: string }, readonly Span[]];
   /** Lists keys of the cluster. A user gets only the keys that the user may read. */
   keys: [ListRequest, Listed | Failure];
@@ -240,8 +240,8 @@ export type OperatorActorProtocol = OperatorProtocol & ProtocolOf<typeof OPERATO
   /** End a vote on the next ring that has blocked client writes for too long. Never sent to a peer. */
   inquire: [Record<never, never>, void];
   /**
-   * Tells this node, which is alone in its cluster, that the node at `known`, a member of another cluster, has
-   * connected to it. Never sent to a peer.
+   * A member of another cluster has connected to this node, which runs alone. `known` is that member's address. Never
+   * sent to a peer.
    */
   contacted: [{ known: string }, void];
   /** Check whether this node's address still belongs to a member of another cluster. Sent by a timer. */
@@ -250,6 +250,6 @@ export type OperatorActorProtocol = OperatorProtocol & ProtocolOf<typeof OPERATO
   askAgain: [{ waitMs: number }, void];
   /** Ask the seed nodes which cluster they belong to: see `seeds.ts`. Sent by a timer. */
   seek: [{ waitMs: number }, void];
-  /** Check the state of the node: see `health.ts`. Sent by a timer. */
+  /** Run the node's periodic health check (`health.ts`). Sent by a timer. */
   look: [Record<never, never>, void];
 };

@@ -28,8 +28,8 @@ export interface OperatorOptions {
   readonly addresses: Pick<Addresses, "of" | "located" | "onIntroduced">;
   readonly seeds: readonly string[];
   /**
-   * Persists a join request whose outcome is still unknown. The text is the address of the node that was asked, or null
-   * if no request is pending. For a request to replace a member, the text is `<address> <member id>`.
+   * Saves and loads this node's pending join request, as the address of the node that was asked; null if there is none.
+   * A request to replace a member is saved as `<address> <member id>`.
    */
   readonly asked: { load(): string | null; save(known: string | null): Promise<void> };
   readonly others: OtherNodes;
@@ -39,13 +39,13 @@ export interface OperatorOptions {
   runtime(): RuntimeFigures;
   /** The processor time and the memory that this process uses; null for a simulated node. */
   process(): ProcessFigures | null;
-  /** Registers two callbacks. They return why the node refuses all requests, or all writes; null if it accepts them. */
+  /** Sets two callbacks: why the node cannot serve keys, and why it refuses writes. Null means no such reason. */
   setRefusing(refusing: () => string | null, refusingWrites: () => string | null): void;
 }
 
 /** Sends requests to nodes that may not be members of this node's cluster. */
 export interface OtherNodes {
-  /** Sends a request. Without an answer it fails with `unreachable` (certainly no effect) or `timeout` (unknown). */
+  /** Sends a request. If no answer comes, fails with `unreachable` (not executed) or `timeout` (maybe executed). */
   ask<K extends AskKind<OperatorProtocol>>(
     address: string,
     kind: K,
@@ -61,8 +61,8 @@ export interface RuntimeFigures
   extends Pick<Facts, "isStopping" | "isConfirmed" | "isMoved" | "hasLostVote"> {
   readonly status: Pick<NodeStatus, RuntimeStatus>;
   /**
-   * Why the node does not serve normally: `draining`, `moved: …`, or the reason in the field `refusing`. Null if the
-   * node serves normally.
+   * Why the node does not serve normally: `draining` (it is stopping), `moved: …` (its data directory was moved or
+   * restored), or the text of `refusing`. Null if the node serves normally.
    */
   readonly condition: string | null;
   readonly refusing: string | null;
@@ -94,17 +94,17 @@ export class Candidacy {
   inDoubtWith: string | null;
   /** The id of the member whose place this node has asked to take; null for an ordinary join. Saved on disk. */
   replaces: NodeId | null;
-  /** Breaks the tie if two new nodes try to join each other. Null if this node holds data or does not use seeds. */
+  /** This node's rank in case two new nodes try to join each other. Null if it holds data or does not use seeds. */
   claim: Claim | null = null;
   /** Whether this node has promised, in its current search for a cluster, to join another new node. */
   hasGivenWay = false;
   refusal: Refused | null = null;
-  /** Set if this node runs alone, but another cluster lists its id or address. This node then refuses client writes. */
+  /** Why client writes are refused. Set if this node runs alone while another cluster lists its id or address. */
   misplaced: Refused | null = null;
-  /** The pending timers of `join.ts`. They repeat a join request, or check whether this node's address is taken. */
+  /** The timers that are set: `askAgain` repeats a join request, `lookAgain` checks if this node's address is taken. */
   readonly timers = new Set<"askAgain" | "lookAgain">();
 
-  /** `asked`: the saved join request, if one is pending. `isSeeking`: the node has yet to join or create a cluster. */
+  /** `asked` is the saved join request, or null. `isSeeking` is true until the node joins or creates a cluster. */
   constructor(asked: string | null, public isSeeking: boolean) {
     const [inDoubtWith = null, replaces = null] = asked?.split(" ") ?? [];
     this.inDoubtWith = inDoubtWith;
@@ -116,7 +116,7 @@ export class Candidacy {
     return this.isAsking || this.inDoubtWith !== null || this.isSeeking;
   }
 
-  /** Returns why this node refuses client writes if it runs alone, but should be in another cluster; else null. */
+  /** Returns a reason to refuse client writes: this node runs alone, but belongs in another cluster. Else null. */
   whyApart(): string | null {
     if (this.misplaced !== null) return this.misplaced.message;
     if (!this.isSeeking || this.refusal?.code !== "has-data") return null;

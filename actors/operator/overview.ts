@@ -19,9 +19,9 @@ import {
 } from "../runtime/shape.ts";
 import { LIMITS } from "../runtime/limits.ts";
 
-/** The most members that are asked for one overview. In a larger cluster, the members take turns. */
+/** The maximum number of members that are asked for a report at one time. In a larger cluster, they take turns. */
 const MOST_ASKED = 10;
-/** A member's report expires after this time, multiplied by the number of overviews needed to ask all members. */
+/** How long a member's report stays valid. This time is multiplied by ceil(number of members / `MOST_ASKED`). */
 const STALE_MS = 20_000;
 
 /** A node's report about itself. When an actor of the node restarts, its counters begin at 0 again. */
@@ -29,13 +29,13 @@ export type NodeSummary = {
   /** The node's uptime when it made this report. Rates use this time, not the arrival time, which may be delayed. */
   readonly uptimeMs: number;
   readonly problems: readonly Problem[];
-  /** Requests that the node answered as their coordinator. */
+  /** The numbers of reads, writes and failed requests that the node has coordinated. */
   readonly reads: number;
   readonly writes: number;
   readonly failures: number;
   /** The latency that 1 % of the recent requests exceeded; null if there were too few requests. */
   readonly p99Ms: number | null;
-  /** Outdated copies of keys that reads and anti-entropy have repaired. */
+  /** The number of outdated copies of keys that read repair and anti-entropy have updated. */
   readonly repairs: number;
   /** The time since anti-entropy last confirmed that all partitions match their other replicas; null if unknown. */
   readonly equalMs: number | null;
@@ -43,7 +43,7 @@ export type NodeSummary = {
   readonly keys: number;
   readonly diskBytes: number;
   readonly hints: readonly HintTarget[];
-  /** The processor time and the memory that the process uses; null for a simulated node. */
+  /** The process's total processor time and, below, its memory use; null for a simulated node. */
   readonly cpuMs: number | null;
   readonly residentBytes: number | null;
 };
@@ -113,7 +113,7 @@ export type Sample = {
   readonly writes: number;
   readonly failures: number;
   readonly p99Ms: number | null;
-  /** Writes that are kept for members that are away. */
+  /** The number of hints: writes that are kept for members that are down. */
   readonly hints: number;
   readonly repairs: number;
 };
@@ -134,7 +134,7 @@ export class Reports {
   readonly #askedAt = new Map<NodeId, number>();
   readonly #last = new Map<NodeId, { atMs: number; summary: NodeSummary; rates: Rates | null }>();
 
-  /** The members to ask now: those that were not asked for the longest time. */
+  /** Chooses the members to ask for a report now: those that were asked least recently. */
   choose(members: readonly MemberState[], nowMs: number): readonly NodeId[] {
     const askedAt = (id: NodeId) => this.#askedAt.get(id) ?? -Infinity;
     const chosen = members.filter(({ liveness }) => liveness !== "down").map(({ id }) => id)
@@ -143,7 +143,7 @@ export class Reports {
     return chosen;
   }
 
-  /** Adds a member's report. `atMs`: when it arrived, by the monotonic clock. */
+  /** Adds a member's report, which arrived at the time `atMs` on the monotonic clock. */
   add(node: NodeId, summary: NodeSummary, atMs: number): void {
     const before = this.#last.get(node);
     const isNew = before !== undefined && before.summary.uptimeMs !== summary.uptimeMs;
@@ -204,7 +204,7 @@ function ratesBetween(before: NodeSummary, now: NodeSummary): Rates {
 }
 
 function sampleOf(members: readonly MemberOverview[], atMs: number): Sample {
-  // Each dashboard loads all samples when it opens. Rounded numbers need fewer bytes.
+  // Round the numbers to keep the samples small: every dashboard downloads all samples when it opens.
   const rounded = (value: number) => Math.round(100 * value) / 100;
   const sum = (of: (member: MemberOverview) => number | undefined) =>
     rounded(members.reduce((sum, member) => sum + (of(member) ?? 0), 0));

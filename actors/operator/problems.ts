@@ -32,16 +32,14 @@ export interface Facts {
   readonly quorum: { readonly r: number; readonly w: number; readonly sloppy: boolean };
   readonly reach: ReadonlyMap<NodeId, Reach>;
   readonly isStopping: boolean;
-  /**
-   * The seed nodes that this node asks for admission, and their last refusal; null if this node is already a member.
-   */
+  /** The seeds through which this node tries to join a cluster, and their last refusal; null if it is not joining. */
   readonly asks: { readonly seeds: readonly string[]; readonly refusal: Refused | null } | null;
   readonly isFenced: boolean;
-  /** Whether other members have confirmed that this node's data is no old copy. Until then, it does not count for R. */
+  /** Whether other members have confirmed that this node's data is not an old copy. If not, reads ignore this node. */
   readonly isConfirmed: boolean;
-  /** Whether the data directory was moved or restored, and not all members have confirmed it yet. */
+  /** Whether the data directory was moved or restored, and some members have not accepted this node since then. */
   readonly isMoved: boolean;
-  /** Whether this node may have forgotten a vote on a membership change. Moving a directory loses no vote. */
+  /** Whether this node may have forgotten how it voted on a membership change, for example after a restore. */
   readonly hasLostVote: boolean;
   /** The problems that other members report. Contains only members that were asked and have answered. */
   readonly reports: ReadonlyMap<NodeId, readonly Problem[]>;
@@ -53,7 +51,7 @@ export interface Facts {
   readonly clockAheadMs: number | null;
   readonly seeds: readonly string[];
   readonly isPaused: boolean;
-  /** Recent requests. Failures are counted by error code. */
+  /** The number of recent requests that were answered, and the number that failed for each error code. */
   readonly requests: { readonly answered: number; readonly failed: Readonly<Record<string, number>> };
 }
 
@@ -354,7 +352,7 @@ function hasLostVote(facts: Facts, id: NodeId): boolean {
   return id === facts.node ? facts.hasLostVote : reported(facts, id, "no-vote") !== undefined;
 }
 
-/** Whether a member can vote now. A live member that has sent no report is assumed to vote. */
+/** Whether a member can vote on a ring change now. Another live member can, unless it has reported otherwise. */
 function mayVote(facts: Facts, id: NodeId): boolean {
   const isWaiting = id === facts.node ? facts.isMoved : reported(facts, id, "unconfirmed") !== undefined;
   return reachOf(facts, id) === "alive" && !isWaiting && !hasLostVote(facts, id);
@@ -364,7 +362,7 @@ function canChangeMembers(facts: Facts): boolean {
   return facts.ring.members.filter(({ id }) => mayVote(facts, id)).length >= majority(facts.ring);
 }
 
-/** Whether a ring change can get no majority, because too many members were restored and may no longer vote on it. */
+/** Whether so many members have lost their right to vote (after a restore) that no ring change can get a majority. */
 function needsRestoredVotes(facts: Facts): boolean {
   const { members } = facts.ring;
   return members.length > 1 &&
@@ -409,7 +407,7 @@ function changeWaits(facts: Facts): Finding | null {
   ]);
 }
 
-/** Maps each member that the membership change now waits for to the problems of this member that would block it. */
+/** Returns the members for which the membership change waits, each with the problem codes that would block it. */
 export function neededByChange(ring: Ring): Map<NodeId, readonly ProblemCode[]> {
   const needed = new Map<NodeId, readonly ProblemCode[]>();
   if (ring.change === null) return needed;
@@ -421,7 +419,7 @@ export function neededByChange(ring: Ring): Map<NodeId, readonly ProblemCode[]> 
     if (motion.phase === "copying") receiversOf(ring, motion).forEach((id) => need(id, "paused"));
     else ownersOf(ring, motion.partition).owners.forEach(({ id }) => need(id, "incomplete"));
   }
-  // In the last step, the leaving member hands over its hints.
+  // Once no partition has to move any more, the change waits only for the leaving member to hand over its hints.
   if (motions.length === 0 && leaving !== null) need(leaving, "paused");
   return needed;
 }

@@ -95,7 +95,7 @@ function problems(before: Overview, now: Overview): Found[] {
   return [...begun.map(tell(false)), ...solved.map(tell(true))];
 }
 
-/** These problems create no event of their own, because the events about members and membership already cover them. */
+/** The codes of problems that are not recorded as events, because member and membership events say the same. */
 const KNOWN: readonly string[] = ["member-down", "change-waits"];
 
 /** Returns the problems that are in `some` but not in `others`. Compares by code and member, not by message. */

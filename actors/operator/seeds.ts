@@ -72,9 +72,7 @@ export class Seeds {
     ringManager.tell("refence", {});
   }
 
-  /**
-   * If a member is unreachable, asks each seed for the seed's address. The seed may be that member at a new address.
-   */
+  /** If a member is unreachable, asks each seed for its id and address: a seed may be that member at a new address. */
   async #findMembers({ clusterId }: Ring): Promise<void> {
     const { context, options: { seeds, others, addresses } } = this.self;
     const links = await context.ref<LinksProtocol>("peers").ask("describe", {}, ASK);
@@ -116,7 +114,7 @@ export class Seeds {
     };
     const isFirst = isSelf(0);
     candidacy.hasGivenWay = false;
-    // If two new nodes try to join each other, `claim` breaks the tie. A node with data never joins, so needs no claim.
+    // If two empty nodes try to join each other, `claim` decides which one founds the cluster.
     candidacy.claim = holdsData ? null : { node, isFirst };
     let isFree = true;
     for (const [index, seed] of seeds.entries()) {

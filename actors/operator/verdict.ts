@@ -1,4 +1,4 @@
-/** The verdict on a node: its problems, how long each has existed, and the commands that help. */
+/** A node's health report (the verdict): its problems, how long each has existed, and the commands that help. */
 
 /** `degraded`: the node serves requests, but something needs attention. `failing`: some or all requests fail. */
 export type Severity = "healthy" | "degraded" | "failing";
@@ -47,8 +47,8 @@ export type Problem = {
 export type Verdict = { readonly severity: Severity; readonly problems: readonly Problem[] };
 
 /**
- * A problem that one health check has found. With `graceMs`, it is reported only once it has lasted that long. `forMs`
- * is set if the problem comes from other members' reports, because the periodic check does not track those.
+ * A problem that a health check has found. `graceMs` is how long the problem must last before it is reported. `forMs`
+ * is how long it has lasted; if `forMs` is absent, {@link Memory} measures that time.
  */
 export type Finding = Omit<Problem, "forMs"> & { readonly graceMs?: number; readonly forMs?: number };
 

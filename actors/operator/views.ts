@@ -89,9 +89,8 @@ export async function status(self: Operator, health: Health): Promise<NodeStatus
 }
 
 /**
- * Finds the live members that hold up a membership change, for example with a full disk. Each member knows only its own
- * problems, so this function asks for the members' reports. It skips the members that are `away`, because the health
- * check already reports them.
+ * Asks the members that a membership change needs for their problems, such as a full disk, and returns the problems
+ * that hold up the change. Members listed in `away` are not asked.
  */
 async function obstaclesToChange(self: Operator, ring: Ring, away: readonly NodeId[]): Promise<Problem[]> {
   const needed = neededByChange(ring);
@@ -156,7 +155,7 @@ export async function clusterState(self: Operator, ring: Ring): Promise<ClusterS
   };
 }
 
-/** Asks some members for their reports, and does not wait long for members that do not answer. */
+/** Returns an overview of the cluster. Asks some members for status reports, and waits at most `WAIT_MS` for them. */
 export async function overview(self: Operator, reports: Reports): Promise<Overview> {
   const { context: { ref, environment: { clock } }, options: { node } } = self;
   const ring = await currentRing(self);

@@ -26,7 +26,7 @@ import { between, exchange, isEqual, rootsOf } from "./exchange.ts";
 /** The part of the node's status report about anti-entropy. The counters are 0 when the actor starts. */
 export type RepairStatus = {
   readonly partitions: number;
-  /** Partitions that were not yet compared successfully with all other owners since the actor started. */
+  /** The number of partitions not yet compared successfully with all other owners since the actor started. */
   readonly unknown: number;
   /**
    * The longest time since any partition was last compared with all its other owners; null if none was compared yet.
@@ -36,7 +36,7 @@ export type RepairStatus = {
   readonly exchanges: number;
   /** Failed comparisons and exchanges: an owner did not answer, the ring changed, or something was damaged. */
   readonly failures: number;
-  /** Keys for which at least one of the two owners received something new. */
+  /** The number of keys that anti-entropy has updated on at least one of the two compared owners. */
   readonly keysRepaired: number;
   readonly bytesExchanged: number;
 };
@@ -55,7 +55,7 @@ export type AntiEntropyProtocol = {
   partitions: [Record<never, never>, readonly PartitionHealth[]];
 };
 
-/** Decisions that a test can replace to plant a bug. */
+/** The decision functions of anti-entropy. A test can replace one with a faulty version to simulate a bug. */
 export const ANTI_ENTROPY_CORE = { partnersOf, exchange, isEqual };
 
 /** Returns the owners to compare a partition with: none while the partition moves, because it is still being copied. */
@@ -74,7 +74,7 @@ export interface AntiEntropyOptions {
 
 /** The pause between two rounds of anti-entropy. It varies at random by up to a quarter. */
 const ROUND_MS = 2_000;
-/** Under continuous writes replicas always differ a little. So a busy partition is repaired only at this interval. */
+/** Anti-entropy repairs a partition under continuous writes only at this interval: its replicas always differ a bit. */
 const BUSY_MS = 20_000;
 
 export function antiEntropy(options: AntiEntropyOptions): ActorSpec<AntiEntropyProtocol> {
@@ -103,7 +103,7 @@ interface Pair {
 class AntiEntropy {
   /** For each pair of a partition and another owner: when the last successful comparison with that owner began. */
   readonly #comparedAt = new Map<string, number>();
-  /** For each pair of a partition and another owner: this node's digest in the last round, if that owner answered. */
+  /** For each partition and each other owner: this node's digest of the partition when the two last compared it. */
   readonly #lastDigests = new Map<string, Uint8Array>();
   #ring: Ring | null = null;
   /** The comparisons to make, computed from `#ring`: for each partition of this node, one entry per other owner. */
@@ -183,7 +183,7 @@ class AntiEntropy {
     }
   }
 
-  /** Remembers this node's digest for the next round. Returns whether it has changed since the last round. */
+  /** Remembers this node's digest of a partition. Returns whether it differs from the one in the last comparison. */
   #hasChanged({ name }: Pair, digest: Uint8Array | null): boolean {
     const before = this.#lastDigests.get(name);
     if (digest === null) this.#lastDigests.delete(name);

@@ -15,7 +15,7 @@ import { LIMITS } from "../runtime/limits.ts";
 
 /** The settings for background work that an operator can change. */
 export type BudgetSettings = {
-  /** The most bytes per second for background work. Null for the default, `LIMITS.backgroundBytesPerS`. */
+  /** The maximum rate of background work, in bytes per second. Null for the default, `LIMITS.backgroundBytesPerS`. */
   readonly mostBytesPerS: number | null;
   readonly isPaused: boolean;
 };
@@ -26,7 +26,7 @@ export type BudgetStatus = BudgetSettings & {
   readonly bytesPerS: number;
   /** Bytes that background work has taken from the budget since the node started. */
   readonly spentBytes: number;
-  /** Tasks that wait for permission to transfer bytes. */
+  /** The number of background tasks that wait for permission to transfer bytes. */
   readonly waiting: number;
   /** The latency that 1 % of the client requests exceeded; null if there were too few requests. */
   readonly p99Ms: number | null;
@@ -142,7 +142,7 @@ export class Budget {
     this.#timer = this.clock.after(waitMs, () => this.#serve());
   }
 
-  /** Takes bytes from the budget, which may become negative. Otherwise a large transfer could wait forever. */
+  /** Takes bytes from the budget. The budget may go negative, so that a transfer larger than the budget can run. */
   #take(sizeBytes: number): void {
     this.#availableBytes -= sizeBytes;
     this.#spentBytes += sizeBytes;
@@ -169,7 +169,7 @@ const WINDOW_S = 10;
 const BUCKETS_PER_DOUBLING = 4;
 const LEAST_MS = 1 / 16;
 const BUCKETS = 80;
-/** The fewest requests from which the 99th percentile of latency is computed. With fewer, it would be unreliable. */
+/** The minimum number of requests that is needed to compute the 99th percentile of latency. */
 const FEW = 20;
 
 /** Limits for {@link nextRate}. */
@@ -180,7 +180,7 @@ export interface PaceSettings {
   readonly targetMs: number;
 }
 
-/** Returns the next rate for background work, in bytes per second. `p99Ms`: null if there were too few requests. */
+/** Returns the next rate for background work, in bytes per second. `p99Ms` is the clients' p99 latency, if known. */
 export function nextRate(rate: number, p99Ms: number | null, settings: PaceSettings): number {
   const { leastBytesPerS, mostBytesPerS, targetMs } = settings;
   const next = p99Ms === null ? 2 * rate : p99Ms > targetMs ? rate / 2 : rate + mostBytesPerS / 16;

@@ -44,13 +44,13 @@ export type CollectionStatus = RoundsReport & {
 
 export const COLLECTOR_MESSAGES = {
   list: { body: record({ ring: integer(1) }), reply: report },
-  /** Start a round of tombstone collection. From now on, tag each object read or created with the round's number. */
+  /** Start a round of tombstone collection. Objects that are read or created from now on carry the round's number. */
   announce: step,
-  /** From now on, let the hint store refuse objects from before this round of tombstone collection. */
+  /** Make the hint store refuse objects that were read or created before this round of tombstone collection. */
   close: step,
-  /** From now on, let the replica store refuse objects from before this round of tombstone collection. */
+  /** Make the replica store refuse objects that were read or created before this round of tombstone collection. */
   seal: step,
-  /** Ask all owners to remove the tombstones and old metadata that `list` found. Returns how many copies changed. */
+  /** Make all owners remove the tombstones and old metadata found by the step `list`. Counts the changed copies. */
   collect: { body: step.body, reply: record({ removed: integer(0) }) },
 };
 
@@ -75,10 +75,9 @@ export const COLLECTOR_CORE = {
   /** The pause between two rounds of tombstone collection. It varies at random by up to a quarter. */
   everyMs: 60_000,
   /**
-   * How long the leader waits between announcing a round of tombstone collection and making stores refuse objects from
-   * before that round. By then every earlier request and its retry have timed out, and every stalled connection was
-   * closed. Before it announces the round, the leader also waits half this time, so that earlier writes reach their
-   * deadlines.
+   * How long the leader of tombstone collection waits after it announces a round, so that all earlier requests and
+   * their retries time out. Afterwards, stores refuse objects from before the round. The leader also waits half this
+   * time before the announcement.
    */
   waitMs: 2 * LIMITS.deadlineMs + 2 * LIMITS.peerSilentMs,
 
@@ -90,8 +89,8 @@ export const COLLECTOR_CORE = {
     }),
 
   /**
-   * Returns the keys whose objects have the same hash on the disks of all owners. Each key comes with its removable
-   * metadata (`objects/history.ts`), if the first owner has reported any. Returns no keys if an owner did not answer.
+   * Returns the keys for which all owners have stored identical objects; none if an owner did not answer. Each key
+   * comes with the obsolete metadata (`objects/history.ts`) that the first owner has reported for it.
    */
   agreed: (keys: readonly Uint8Array[], owners: readonly Hashes[]): RemovableKey[] =>
     keys.flatMap((key, at) => {

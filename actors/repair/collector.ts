@@ -72,7 +72,7 @@ const MOST_LISTED = 16_384;
 export function collector(options: CollectorOptions): ActorSpec<CollectorProtocol> {
   return {
     name: "collector",
-    // Reentrant, so that the actor does not crash if one of its asks times out. Only the handler that asked fails.
+    // Make the actor reentrant, so that a request that times out fails only its handler and does not crash the actor.
     reentrant: true,
     start(context) {
       const { core, collection } = options;
@@ -138,7 +138,7 @@ class Collector {
       ring: ring.epoch,
       life: reports.get(id)?.life ?? "",
     });
-    /** Makes all members take the next step. Ends the round if a member cannot take it. */
+    /** Makes all members take the next step of tombstone collection. Abandons the round if a member cannot. */
     const takeAll = async (kind: "announce" | "close" | "seal") => {
       const answers = await this.#ofAll(ring, kind, stepOf, ASK);
       const taking = new Map([...reports].filter(([id]) => answers.get(id)?.ok === true));
@@ -175,7 +175,7 @@ class Collector {
     return answers;
   }
 
-  /** Lists the keys whose tombstones or obsolete metadata all owners can remove. Returns this member's report. */
+  /** Lists the keys whose tombstones or old metadata all owners can remove: step 1 of tombstone collection. */
   async list(asked: number): Promise<Report> {
     const { collection, ring: ringOf } = this.options;
     const ring = ringOf();

@@ -14,7 +14,7 @@ export function isSameCut(a: Cut, b: Cut): boolean {
   return a === null || b === null ? a === b : equalBytes(a, b);
 }
 
-/** Whether a key is in a range that ends at `upTo`. */
+/** Whether `key` is at most `upTo`, the inclusive end of a key range. Always true if `upTo` is null. */
 export function isWithin(key: Uint8Array, upTo: Cut): boolean {
   return upTo === null || compareBytes(key, upTo) <= 0;
 }

@@ -64,7 +64,7 @@ export function lacksMost([mine, theirs]: Roots): boolean {
   return mine !== null && theirs !== null && 4 * decodeDigest(mine).keys < decodeDigest(theirs).keys;
 }
 
-/** Asks for the digests of at most `TREE_ITEMS` partitions. `ok` is false if an owner does not answer. */
+/** Asks two owners for the root digests of up to `TREE_ITEMS` partitions. `ok` is false if one does not answer. */
 export async function rootsOf(
   context: Pick<ActorContext<Protocol>, "ref">,
   owner: NodeId,
@@ -114,13 +114,13 @@ export interface ExchangeOptions {
 }
 
 export interface Outcome {
-  /** Whether each replica now has all that the other had at the start. With `isOneWay`, only this node must have it. */
+  /** Whether each replica got all objects that the other had at the start. With `isOneWay`, only this node counts. */
   readonly ok: boolean;
   /** Whether the exchange ran to its end. Unlike `ok`, this is also true if damaged objects were skipped. */
   readonly isThrough: boolean;
   /** Why `ok` is false, as a text for operators. */
   readonly why: string | null;
-  /** Keys for which at least one of the two replicas received something new. */
+  /** The number of keys for which at least one of the two replicas received something new. */
   readonly repaired: number;
   /** Bytes that were transferred between the nodes. */
   readonly bytes: number;
@@ -129,7 +129,7 @@ export interface Outcome {
 const ASK = { timeoutMs: 5_000 };
 const BUSY_MS = 10;
 const BATCH_KEYS = 250;
-/** The bytes that the background I/O budget is charged when both replicas read one hash tree leaf from disk. */
+/** Comparing the keys of one hash tree leaf is charged to the background I/O budget as this many bytes. */
 const LEAF_BYTES = 16 * 1024;
 
 /** Finds and repairs the differences between two replicas. The promise is never rejected. */

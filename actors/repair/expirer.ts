@@ -2,9 +2,9 @@
  * The expirer deletes values that have expired (`actors/replica_store/expiry.ts` finds them).
  *
  * It sends the same delete as a client that has read the expired values, so the value of a concurrent write stays. The
- * tombstone keeps the write time of the expired value. So the concurrent value counts as newer than the tombstone, and
- * readers who want only the newest version get the value. The tombstone also keeps the expiry time. This matters for
- * counters: if the delete misses an increment that was made before the expiry, the merged counter is still expired.
+ * tombstone gets the write time of the expired value, so that it does not hide a later write from readers who want only
+ * the newest version. The tombstone also gets the expiry time, so that an expired counter stays expired when the
+ * tombstone is merged with an increment that the delete has missed.
  */
 
 import type { CoordinatorProtocol, OriginProtocol } from "../coordinator/coordinator_protocol.ts";
@@ -25,7 +25,7 @@ export type ExpirerProtocol = OriginProtocol & {
 
 /** Decisions that a test can replace to plant a bug. */
 export const EXPIRER_CORE = {
-  /** Returns the context for a delete, so that the delete replaces only the expired values that were found. */
+  /** Returns the causal context with which a delete removes only the expired values, and no concurrent write. */
   contextOf: ({ key, clock }: ExpiredKey, clusterId: string): Uint8Array =>
     encodeContext({ clock }, key, clusterId),
 };

@@ -80,7 +80,7 @@ export class HashTree {
   /** A copy of the greatest key that was ever added to the tree. The buffer is reused when a greater key arrives. */
   #greatest = new Uint8Array(0);
 
-  /** @param isEmpty whether the partition is empty; otherwise all its keys must be read before the tree is known */
+  /** Creates the tree of a partition. Unless `isEmpty` is true, the tree must first learn all the stored keys. */
   constructor(
     isEmpty: boolean,
     readonly leafKeys: number = LEAF_KEYS,
@@ -187,8 +187,8 @@ export class HashTree {
     if (leaves.at(-1)!.keys === 0) leaves.pop();
     else leaves.at(-1)!.upTo = inside.at(-1)!.key.slice();
     const rest: Leaf = { ...this.#leaves[index]! };
-    // If this part has more keys than were counted for the whole leaf, the count was wrong. Then the digest of the rest
-    // of the leaf cannot be computed by subtraction, and its keys must be read, too.
+    // If `inside` has more keys than the whole leaf should have, the leaf's digest is wrong. Then the remaining keys of
+    // the leaf must be read from the store, too.
     rest.isKnown &&= found.keys <= rest.keys;
     if (rest.isKnown) add(rest, -found.keys, -found.low, -found.high);
     this.#replace(index, [...leaves, rest]);
@@ -243,7 +243,7 @@ export class HashTree {
   #indexOf(key: Uint8Array): number {
     let low = 0;
     let high = this.#leaves.length - 1;
-    // Check the last two leaves before the binary search. New keys often ascend, but arrive a little out of order.
+    // Try the last two leaves before the binary search, because new keys often arrive in nearly ascending order.
     for (let tries = 0; tries < 2 && high > 0; tries++, high--) {
       if (!isWithin(key, this.#leaves[high - 1]!.upTo)) return high;
     }
@@ -267,7 +267,7 @@ export class HashTree {
     return this.#beginningAt(key) !== Infinity;
   }
 
-  /** The index of the leaf that ends at this boundary, plus 1. Infinity if no leaf ends there. */
+  /** Returns 1 plus the index of the leaf that ends at the boundary `cut`; Infinity if no leaf ends there. */
   #endingAt(cut: Cut): number {
     return cut === null ? this.#leaves.length : this.#beginningAt(cut);
   }

@@ -63,8 +63,8 @@ export function mover(options: MoverOptions): ActorSpec<MoverProtocol> {
 type Context = ActorContext<MoverProtocol>;
 
 /**
- * Proposes the next step of a membership change, if this node is the first live member. Returns whether a change is
- * under way. `votes.outbid` is the competing ballot that beat this node's last proposal.
+ * Proposes the next step of a membership change, if this node is the first live member in the ring. Returns whether a
+ * change is under way. `votes.outbid` holds the ballot that beat this node's last proposal, or null.
  */
 async function drive(
   context: Context,
@@ -86,8 +86,8 @@ async function drive(
 }
 
 /**
- * Whether a leaving node has handed over all data and hints, and its ring has at least the epoch `since`. If `node` is
- * null, checks this node.
+ * Whether a leaving node has handed over all its data and hints, and already uses ring version `since` or a later one.
+ * If `node` is null, checks this node.
  */
 export async function holdsNothing(
   refs: Pick<Context, "ref">,

@@ -38,9 +38,9 @@ export type RefillerProtocol = {
   describe: [Record<never, never>, CopyStatus];
 };
 
-/** The refiller's part of the node's status report. `fetchedBytes` is 0 when the actor starts. */
+/** The refiller's part of the node's status report. */
 export type CopyStatus = {
-  /** Bytes fetched from other owners, both to replace lost data and to become an owner of a partition. */
+  /** The number of bytes that this actor has fetched from other owners of partitions since it started. */
   readonly fetchedBytes: number;
 };
 
@@ -76,11 +76,11 @@ export function refiller(options: RefillerOptions): ActorSpec<RefillerProtocol> 
   };
 }
 
-/** Facts about another owner, which decide whether data is fetched from it. */
+/** The state of another owner of a partition, from which this node may fetch data. */
 interface Source {
   /** The epoch of the owner's ring; -1 if the owner does not answer. */
   readonly epoch: number;
-  /** The id of the owner's store before any data was compared. The id changes if the store restarts or loses data. */
+  /** The id that the owner's store had before the fetch began. The id changes if the store restarts or loses data. */
   readonly runId?: string | undefined;
   /** The partitions in which the owner has the same data as this node. */
   readonly same: ReadonlySet<number>;
@@ -173,9 +173,9 @@ class Refill {
 
 /**
  * Decides whether to merge an outdated copy of a partition with the other copies, to drop and refetch it, or to wait.
- * `standings` has each other owner's report on its own data; undefined if the owner did not answer. `sealed` is the
- * number of this node's last tombstone collection round. `isOwnerGone` means that another owner is lost for good, and
- * that no new owner has taken its place yet.
+ * `standings` has each other owner's report on its own data, or undefined if it did not answer. `sealed` is the number
+ * of the latest tombstone collection round that the local store enforces. `isOwnerGone` is true if another owner is
+ * permanently lost and not replaced yet.
  */
 export function fateOf(
   partition: number,
@@ -195,9 +195,8 @@ export function fateOf(
 /**
  * Asks the other owners, and then decides for each possibly outdated partition whether to merge or drop the local copy.
  *
- * Also tells the store to rewrite its damaged files. A rewrite drops damaged records, which may uncover older ones. So
- * more partitions may become outdated, and refuse writes until the next call. That call needs answers from all owners,
- * so the rewrite begins only if they all answer now.
+ * Also tells the store to rewrite its damaged files, but only if all owners answer. The rewrite may uncover old
+ * records, and the affected partitions then refuse writes until all owners answer a later call of this function.
  */
 export async function resolveOutdated(
   context: Pick<ActorContext<Protocol>, "ref">,

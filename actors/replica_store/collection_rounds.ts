@@ -28,9 +28,9 @@ export type Rounds = {
   readonly sealed: number;
 };
 
-/** What a member reports about its rounds of tombstone collection, in every gossip message. */
+/** A member's progress in tombstone collection. Every gossip message carries the sender's report. */
 export interface RoundsReport extends Rounds {
-  /** Whether these round numbers are up to date. False just after a join, or after a start from an old backup. */
+  /** Whether the member knows that its collection round numbers are current. False just after a join or restore. */
   readonly isSure: boolean;
 }
 
@@ -55,7 +55,7 @@ export function isStale(stamp: number, sealed: number): boolean {
 
 export class Collection {
   #rounds: Rounds;
-  /** Maps each other member to its last report. Used only while this node may have missed rounds of collection. */
+  /** Each other member's last reported progress in tombstone collection. Used only while this node catches up. */
   readonly #heard = new Map<NodeId, RoundsReport>();
 
   constructor(readonly options: CollectionOptions) {
@@ -82,9 +82,7 @@ export class Collection {
     return { ...this.#rounds, isSure: this.#isSure };
   }
 
-  /**
-   * Starts a round of tombstone collection. False if `round` has already begun, or this node may have missed rounds.
-   */
+  /** Starts a tombstone collection round. Returns false if it has already begun, or this node may be out of date. */
   announce(round: number): Promise<boolean> {
     return this.#advance(this.#isSure && round > this.announced, { announced: round });
   }
@@ -100,19 +98,17 @@ export class Collection {
   }
 
   /**
-   * Catches up with the progress of tombstone collection that another member reports. Skipping steps is safe: a step
-   * begins only after all members have finished the previous one. So if this node is behind, it joined later or has
-   * lost its state.
+   * Catches up with the progress of tombstone collection that another member reports. A node is behind only if it
+   * joined later or has lost its state, because each step of a round waits for all members.
    *
-   * If this node believed that it was up to date but has missed a whole round, its disk may be an old snapshot, with
-   * deleted values whose tombstones are gone. Handshakes do not reveal a snapshot that was made after the node's latest
-   * start, because they only compare the starts of its process.
+   * If this node has unexpectedly missed a whole round, its partitions are marked as outdated. Its disk may be an old
+   * snapshot that still holds deleted values.
    */
   hear(from: NodeId, report: RoundsReport): void {
     const { trust } = this.options;
     if (trust.now.isLearningRounds) this.#learn(from, report);
     else if (report.sealed > this.announced) {
-      // Adopt the newer round numbers only at the next report. The store must first mark its partitions as outdated.
+      // This node has missed a tombstone collection. Mark its partitions as outdated before it catches up.
       return void trust.note({ kind: "missedRound" });
     }
     const { closed, sealed } = report;
@@ -131,14 +127,14 @@ export class Collection {
     this.forgetReports();
   }
 
-  /** Forgets the round numbers that other members have reported, so that only later reports count. */
+  /** Forgets what other members have reported about their progress in tombstone collection. */
   forgetReports(): void {
     this.#heard.clear();
   }
 
   /**
-   * Records the round numbers that a member has reported. This node adopts the highest reported numbers when a member
-   * that is `sure` has reported, or when all other members have reported.
+   * Records a member's progress in tombstone collection. This node adopts the highest reported round numbers once an
+   * up-to-date member has reported, or once all other members have.
    */
   #learn(from: NodeId, report: RoundsReport): void {
     this.#heard.set(from, report);

@@ -47,7 +47,7 @@ export function expiresAt({ siblings }: StoredObject): number {
 export class Expiry {
   /** Maps each partition to the earliest time at which a key in it may expire. */
   readonly #soonest = new Map<number, number>();
-  /** The partition that is being read, and the earliest time at which one of the keys read so far may expire. */
+  /** The scan in progress: its partition, the last key read, and the earliest time to scan the partition again. */
   #current: { readonly partition: number; after: Uint8Array | null; soonest: number } | null = null;
 
   constructor(readonly records: Records) {}

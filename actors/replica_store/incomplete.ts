@@ -29,7 +29,7 @@ export interface IncompleteOptions {
 }
 
 export class IncompletePartitions {
-  /** The partitions to fetch from other owners. `isServed`: meanwhile, this node answers reads from its own copy. */
+  /** The partitions to fetch from other owners. If `isServed` is true, this node keeps serving reads of them. */
   readonly #losses = new Map<number, { readonly lossId: string; readonly isServed: boolean }>();
   /** For each partition that this node must copy because the ring changes: the epoch in which this change began. */
   readonly #awaited = new Map<number, number>();
@@ -95,8 +95,8 @@ export class IncompletePartitions {
   }
 
   /**
-   * Uses a new ring. If a partition must now be fetched from different nodes than before, its refill starts again.
-   * `awaited`: the partitions that this node has to copy. `incoming`: those of them that it does not own yet.
+   * Switches to a new ring. If a partition must now be fetched from different nodes, its refill starts again. `awaited`
+   * lists the partitions that this node must copy. `incoming` lists those of them that it does not own yet.
    */
   takeRing(ring: Ring, awaited: ReadonlySet<number>, incoming: ReadonlySet<number>): void {
     const before = this.ring;

@@ -60,14 +60,14 @@ export type Keep = LaidOut<typeof keep> & Traced;
 /** The fields that all requests to a replica have. */
 export type ReplicaRequest = Omit<ReplicaWrite, "stamp" | "object">;
 
-/** The tombstone collection round in which a replica read an object. If it is undefined, 0 is written. */
+/** The tombstone collection round in which a replica read an object. Undefined is encoded as 0. */
 const heldStamp: Layout<number | undefined> = { ...stamp, write: (to, value) => stamp.write(to, value ?? 0) };
 const found = { stamp: heldStamp, object: rest };
 /** The replica does not have the key. */
 const missing = { object: constant(null) };
-/** The copy of the partition may lack acknowledged writes, so the answer does not count towards R. */
+/** The replica's copy of the partition may lack acknowledged writes, so its answer does not count towards R. */
 const incomplete = { ok: constant(false), code: constant("not-whole") };
-/** The epoch of the replica's ring. Only set for `wrong-epoch`: the partition has other owners in this ring. */
+/** The replica's ring epoch. Only sent with the error `wrong-epoch`: the partition's owners have changed. */
 const epoch = optional(2, u64);
 
 /** A replica's answer to a read. `unreadable`: the record is damaged, or the disk cannot read it now. */
@@ -93,7 +93,7 @@ export const WRITE_REFUSALS = [
   "future-dot",
   "ring-changing",
   "hints-full",
-  /** The object may be older than a collected tombstone. The sender must read the key again before it retries. */
+  /** The object may hold a deleted value whose tombstone is already gone. The sender must read the key again. */
   "collected",
 ] as const;
 export type WriteRefusal = typeof WRITE_REFUSALS[number];

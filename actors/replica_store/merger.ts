@@ -22,7 +22,7 @@ export type Merge = (
 ) => boolean | Promise<boolean>;
 
 export class Merger {
-  /** The batch of disk writes that contains the last merged object. More objects are accepted once it is durable. */
+  /** The batch of disk writes that contains the last merged object. `merge` answers "busy" until this batch ends. */
   #group: CommitGroup | null = null;
 
   constructor(

@@ -49,8 +49,8 @@ export class ObjectStore extends Records {
   }
 
   /**
-   * Gives the store a new actor id if the version vector `seen` has a higher counter for the current id than the store
-   * ever issued. Keeping the id could give two versions the same version id. Returns whether the id was changed.
+   * Gives the store a new actor id if the version vector `seen` counts more versions for the current id than the store
+   * has created. Otherwise the store could issue the same version id twice. Returns whether the id was changed.
    */
   renewIfAhead(seen: Clock): boolean {
     if (!this.dots.isAhead(seen)) return false;

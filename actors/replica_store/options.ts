@@ -37,13 +37,13 @@ export type ReplicaStoreCore = typeof REPLICA_STORE_CORE;
 
 export interface ReplicaStoreOptions {
   readonly node: NodeId;
-  /** Opens the storage engine. If the engine may have lost data, reports this loss to the option `trust`. */
+  /** Opens the storage engine. If the engine may have lost data, this function reports that to the `TrustKeeper`. */
   open(): Promise<Engine>;
   /** Tracks whether the data directory may lack writes or hold deleted data. The store reports losses and repairs. */
   readonly trust: TrustKeeper;
-  /** This node's progress in tombstone collection. The store refuses old objects that could undo a collected delete. */
+  /** This node's progress in tombstone collection. The store needs it to refuse objects that could undo a delete. */
   readonly collection: Collection;
-  /** Returns the newest ring, and whether client writes must wait until a vote on the next ring is over. */
+  /** Returns the newest ring, and whether client writes must wait until the members have agreed on the next ring. */
   readonly current: () => CurrentRing;
   readonly conflicts: ConflictPolicy;
   /** The wall-clock time on which the members have agreed; null while this node does not know it. */

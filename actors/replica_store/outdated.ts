@@ -3,10 +3,8 @@
  * was damaged.
  *
  * Such a copy may hold a value whose tombstone was collected since. If this copy were merged with the copies of other
- * owners, the value would come back. Replicas do refuse objects that were sent before a collection
- * (`collection_rounds.ts`), but that check looks at when the sender read the value, not at when it was written. So the
- * store sends nothing from such a copy and merges nothing into it, until `actors/repair/refiller.ts` decides whether to
- * fetch the partition again or to accept the copy as it is.
+ * owners, the deleted value would come back. So the store sends nothing from such a copy and merges nothing into it,
+ * until `actors/repair/refiller.ts` decides whether to fetch the partition again or to accept the copy as it is.
  */
 
 export class OutdatedCopies {

@@ -68,7 +68,7 @@ export class Ownership {
     return this.#since[partition] ?? this.ring.epoch;
   }
 
-  /** Whether this node must refuse a request, because it does not own the partition or its owners have changed. */
+  /** Whether to refuse a request: this node does not own the partition, or the owners changed after ring `epoch`. */
   isMisplaced({ partition, epoch }: Placement): boolean {
     return !this.has(partition) || epoch < this.since(partition);
   }

@@ -85,7 +85,7 @@ export class Partitions {
     return this.outdated.has(partition) || !this.options.trust.now.mayTake;
   }
 
-  /** Whether the store may send a partition's objects to other nodes. False if its copy may hold deleted values. */
+  /** Whether the store may send a partition's objects to other nodes. False if they may include deleted values. */
   maySend(partition: number): boolean {
     return !this.outdated.has(partition) && this.options.trust.now.isConfirmed;
   }
@@ -96,7 +96,7 @@ export class Partitions {
       this.options.trust.now.isConfirmed;
   }
 
-  /** Whether another owner may compare its copy of a partition with the copy of this node. */
+  /** Whether another owner may compare its copy of a partition with this node's copy (anti-entropy). */
   mayCompare(place: Placement): boolean {
     return !this.ownership.isMisplaced(place) && this.maySend(place.partition);
   }
@@ -120,8 +120,7 @@ export class Partitions {
     const ready = isPoisoned ? [] : [...awaited].filter((partition) => !this.incomplete.lacks(partition));
     const since = ring.change?.since ?? ring.epoch;
     const incomplete = this.incomplete.list().losses.map(({ partition }) => partition);
-    // A node that copies a partition from this store does not get the damaged records. So the reported id changes when
-    // new damage is found, as it does after any other loss of data.
+    // Make the reported id change whenever new damage is found. The new id signals that this store has lost data.
     const runId = `${this.#runId} ${this.index.trees.damagedPlaces}`;
     return { epoch: ring.epoch, since, ready, incomplete, life: runId };
   }
@@ -161,8 +160,8 @@ export class Partitions {
     const gained = this.ownership.takeRing(ring);
     const { awaited, incoming } = this.ownership;
     this.incomplete.takeRing(ring, awaited, incoming);
-    // Normally a node copies a partition before it becomes an owner. But a node that has skipped a ring epoch may run
-    // on an old backup, made before it copied the partition. So it must fetch every partition that it gains.
+    // If this node has skipped a ring epoch, it may have been restored from an old backup. It then cannot assume that
+    // it has already copied the partitions that it gains, and fetches them all.
     const isUnseen = ring.clusterId === before.clusterId && ring.epoch > before.epoch + 1;
     const unfetched = new Set(gained.filter((partition) => isUnseen || incoming.has(partition)));
     this.incomplete.lack([...unfetched].filter((partition) => !incoming.has(partition)));
@@ -179,9 +178,8 @@ export class Partitions {
   }
 
   /**
-   * Drops the partitions that no longer belong to this node. Their acknowledged writes have reached the new owners
-   * (`moves.ts`), but unacknowledged ones may be lost. The store also takes a new id for its entries in version
-   * vectors. With the old id, the version vector of a later write would wrongly cover the lost versions.
+   * Drops the partitions that no longer belong to this node. Unacknowledged writes in them may be lost. So the store
+   * takes a new id in version vectors: with the old id, its later writes would seem to supersede the lost ones.
    */
   dropOthers(): void {
     const { engine, dots, log } = this.objects;
@@ -233,7 +231,7 @@ export class Partitions {
     const wasComplete = !this.incomplete.has(partition);
     const isSaved = this.incomplete.lose(partition);
     if (wasComplete) {
-      // Recompute the hash tree. It still includes the damaged record, which would hide the loss from other owners.
+      // Recompute the hash tree without the damaged record, so that anti-entropy notices that the record is missing.
       this.index.trees.resurvey(partition);
       this.#refill();
     }
@@ -304,7 +302,7 @@ export class Partitions {
     dots.renew();
     log.warn("a copy that may be outdated is dropped and fetched again", { partition });
     if (!await this.incomplete.lose(partition)) return;
-    // This is not awaited, because dropping can take long. Until the copy is dropped, the partition accepts no objects.
+    // Do not await the drop, which can take long. The partition refuses writes until the drop has finished.
     void this.#drop(partition).then((isDropped) => {
       if (!isDropped) return;
       this.outdated.clear(partition);
@@ -312,7 +310,7 @@ export class Partitions {
     });
   }
 
-  /** Changes the store's random id after a loss of data. A running tombstone collection sees the new id and aborts. */
+  /** Changes the store's random id after a loss of data. This aborts a tombstone collection that is under way. */
   #onLoss(): void {
     this.#runId = this.#newId();
     this.#isSerious = true;

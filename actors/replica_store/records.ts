@@ -12,7 +12,7 @@ import type { EncodedObject } from "../objects/ids.ts";
 /** Why a record cannot be read. `unreadable`: the disk cannot read it now. `unavailable`: the store is closed. */
 export type RecordTrouble = "unreadable" | "unavailable";
 
-/** Returned in place of a damaged record. The coordinator cannot decode empty bytes, so it repairs this replica. */
+/** Sent in place of a damaged record. The coordinator fails to decode it, and then repairs this replica. */
 const DAMAGED: EncodedObject = new Uint8Array(0);
 
 export class Records {

@@ -22,7 +22,7 @@ import {
 /** The keys whose tombstones or old metadata (`objects/history.ts`) can be removed, by partition. */
 export type RemovableKeys = readonly { readonly partition: number; readonly keys: readonly Uint8Array[] }[];
 
-/** The old metadata of an object: unused version vector entries, and the ids of replaced writes (`History`). */
+/** An object's old metadata: unused version vector entries, and the request ids of overwritten writes. */
 const history = record({
   clock: list(record({ actor: hexId(16), counter: integer(1) }), LIMITS.clockEntries),
   replaced: bytes(LIMITS.replacedRequests * ENTRY_BYTES),
@@ -37,13 +37,13 @@ export const REMOVAL_MESSAGES = {
       ok: flag,
       /** One object hash for each requested key; null if the object has no tombstones or old metadata to remove. */
       hashes: list(nullable(FIELD.hash), PAGE_ENTRIES),
-      /** Only if `withHistories` is set: each key's old metadata. Null if its hash is null or the reply is full. */
+      /** Each key's old metadata, if `withHistories` is set. An entry is null if there is none, or no room for it. */
       histories: optional(list(nullable(history), PAGE_ENTRIES)),
     }),
   },
   /**
-   * Remove tombstones and old metadata from objects that still have these hashes. If an object has changed, remove only
-   * the metadata that the request lists in `history`. Returns how many objects were changed or removed.
+   * Remove tombstones and old metadata from each object that still has the hash given for its key. From any other
+   * object, remove only the metadata in `history`. Returns how many objects were changed or removed.
    */
   remove: {
     body: record({
@@ -56,11 +56,11 @@ export const REMOVAL_MESSAGES = {
   standing: {
     body: record({}),
     reply: record({
-      /** True if old acknowledged writes may be lost. False if at most the last writes before a crash are lost. */
+      /** True if the store may have lost old acknowledged writes, and not just the last writes before a crash. */
       isSerious: flag,
       /** The partitions that this store has to fetch from other owners. */
       incomplete: FIELD.partitions,
-      /** Tombstones are removed in numbered rounds. The store refuses objects sent in a round before this number. */
+      /** The last sealed round of tombstone collection: the store refuses objects sent in earlier rounds. */
       sealed: integer(0),
     }),
   },
@@ -74,7 +74,7 @@ export type Standing = Shaped<typeof REMOVAL_MESSAGES.standing.reply>;
 export const NO_HASHES: Hashes = { ok: false, hashes: [] };
 
 export interface StoreRun {
-  /** A random id. It changes with every start of the store, and whenever the store loses data. */
+  /** A random id that changes whenever the replica store starts or loses data. */
   readonly runId: string;
   /** Whether the store accepts writes, and none of its partitions is missing data. */
   readonly isWell: boolean;

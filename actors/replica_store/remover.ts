@@ -39,7 +39,7 @@ type Found =
   | { readonly record: EncodedObject; readonly object: StoredObject; readonly hash: Uint8Array }
   | { readonly record: EncodedObject; readonly object: null; readonly hash: null };
 
-/** The most version vector entries and replaced request ids in one reply with hashes. They take about 1 MiB. */
+/** Limits the history (version vector entries and ids of overwritten writes) in one `hashes` reply to about 1 MiB. */
 const HISTORY_ENTRIES = 32_768;
 
 export class Remover {
@@ -59,8 +59,8 @@ export class Remover {
   }
 
   /**
-   * Returns the hashes of the objects under these keys, as soon as the objects are durable. Only deleted objects, and
-   * objects with much metadata about replaced writes, get a hash. The other keys get null.
+   * Returns the hash of each key's object, as soon as the objects are durable. The hash is null unless the object is
+   * deleted, or has a long history of overwritten writes.
    */
   async hashes(placement: Placement, keys: readonly Uint8Array[], withHistories = false): Promise<Hashes> {
     const { objects, partitions } = this.parts;
@@ -101,9 +101,8 @@ export class Remover {
         if (left !== found.object) gone.push({ key, found, left });
       }
     }
-    // Damaged records are removed too. Before that, mark the partition as incomplete, so that the store fetches the
-    // lost objects from other replicas. The store also takes a new id in version vectors, because otherwise its next
-    // version of the key would seem to replace the versions that it has lost.
+    // Removing a damaged record loses its versions. So first mark the partition as incomplete, to fetch them from other
+    // replicas. Also take a new actor id: a new version with the old id would seem to have overwritten them.
     const isDamaged = gone.some(({ found }) => found.object === null);
     if (isDamaged) this.parts.dots.renew();
     if (gone.length === 0 || isDamaged && !await partitions.onDamaged(partition)) return { removed: 0 };

@@ -77,7 +77,7 @@ Deno.test("tombstone remover: it lists a limited number of tombstones, and only 
   assertEquals(remover.list(3), [{ partition: 1, keys: [a, b] }, { partition: 3, keys: [a] }]);
 });
 
-Deno.test("tombstone remover: it returns hashes for tombstones, null for other keys, and reports damage", async () => {
+Deno.test("tombstone remover: only deleted keys get a hash; damaged records are reported", async () => {
   const { remover, told } = await open({ a: TOMBSTONE, b: objectOf("v"), c: GARBAGE, e: TOMBSTONE });
   const hashes = [removableOf("a").hash, null, null, null, removableOf("e").hash];
   assertEquals(await remover.hashes(HERE, ["a", "b", "c", "d", "e"].map(encodeUtf8)), { ok: true, hashes });

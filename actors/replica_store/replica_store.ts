@@ -210,7 +210,7 @@ class ReplicaStore {
     }
   }
 
-  /** Returns a refusal if the sender used outdated partition owners. A sender with an older ring gets the new ring. */
+  /** Refuses a request that was routed by another ring. If the sender's ring is older, sends it this node's ring. */
   #misplaced(request: ReplicaRequest): { code: "wrong-epoch"; epoch: number } | null {
     const { ownership } = this.#partitions;
     if (!ownership.isMisplaced(request)) return null;
@@ -275,9 +275,8 @@ class ReplicaStore {
     const refusal = this.#misplaced(body) ??
       (core.isStale(body.stamp, collection.sealed) ? { code: "collected" } : null) ??
       (this.#partitions.isBarred(body.partition) ? { code: "unavailable" } : null);
-    // Fast path: do not decode an object with a single plain value (`simple.ts`). Take the slow path if the object's
-    // version vector has a counter for this store that the store has not issued yet. The slow path then gives the store
-    // a new id in version vectors, so that no counter is issued twice.
+    // Fast path: do not decode an object with a single plain value (`simple.ts`). Exception: the object's version
+    // vector has a higher counter for this store than the store has issued. The slow path handles that case.
     const isSimple = refusal === null && core.isSimple(body.object) &&
       counterIn(body.object, objects.dots.actorId) <= objects.dots.issued;
     const incoming = isSimple ? null : objects.accept(body, refusal);
@@ -311,8 +310,8 @@ class ReplicaStore {
   }
 
   /**
-   * Writes a record. `before` is the old record: null if there is none, undefined if it is damaged. If `before` and
-   * `record` are the same array, the data is unchanged. The write is then skipped, unless an earlier disk write failed.
+   * Writes `record` to the engine. `before` is the key's old record: null if there is none, undefined if it is damaged.
+   * If `record` is `before` itself, the write is skipped, unless an earlier disk write has failed.
    */
   #commit(
     body: Incoming,
@@ -330,9 +329,8 @@ class ReplicaStore {
   }
 
   /**
-   * Replaces a damaged record by the object from another replica. The damaged record may have held an acknowledged
-   * write that this object lacks, so the partition is marked for repair. The store also takes a new id in version
-   * vectors, because otherwise its next version would seem to supersede its own lost versions.
+   * Overwrites a damaged record with an incoming object, and marks the partition for repair. The store also takes a new
+   * id in version vectors: with the old id, its next version would seem to supersede the versions that were lost.
    */
   async #replaceDamaged(body: Incoming, incoming: StoredObject | null): Promise<boolean> {
     this.#objects.dots.renew();

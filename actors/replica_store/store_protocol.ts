@@ -27,7 +27,7 @@ import {
 import { LIMITS } from "../runtime/limits.ts";
 import type { ReadAnswer, ReplicaRead, ReplicaWrite, WriteRefusal } from "./key_requests.ts";
 
-/** The most keys in one message between replica stores. */
+/** The maximum number of keys in one message between replica stores. */
 export const PAGE_ENTRIES = 1000;
 
 const partition = integer(0, LIMITS.partitions - 1);
@@ -49,7 +49,7 @@ export const FIELD = {
 export const placement = { partition, epoch: integer(1) };
 export type Placement = RecordOf<typeof placement>;
 
-/** A field of every message that carries objects: the tombstone collection round in which the sender read them. */
+/** A message field: the number of the sender's tombstone collection round when it read the message's objects. */
 export const stamped = { stamp: integer(0) };
 export type Stamped = RecordOf<typeof stamped>;
 
@@ -84,11 +84,11 @@ export interface VersionRequest extends Placement, Traced {
   readonly ttlMs?: number | undefined;
   /** When the value expires, in milliseconds since the Unix epoch. */
   readonly expiresMs?: number | undefined;
-  /** Whether the write also overwrites values that the client has not read. Set only if this is the only replica. */
+  /** Whether the write also overwrites values that the client has not read. Set only if the key has one replica. */
   readonly replace?: boolean | undefined;
   /** The media type of the value. */
   readonly contentType?: string | undefined;
-  /** When the existing value was first written. Set only if this write changes its expiry, or deletes it as expired. */
+  /** The Unix time at which the existing value was first written. Set only to change its expiry or to expire it. */
   readonly ageMs?: number | undefined;
   /** Whether the write is an increment. Then `value` is the amount, as decimal text. */
   readonly adds?: boolean | undefined;
@@ -131,16 +131,16 @@ export interface Losses {
   readonly ring: Ring;
   /** The partitions that must be fetched from other owners. */
   readonly losses: readonly Loss[];
-  /** The partitions whose copies may be outdated: see `outdated.ts`. */
+  /** The partitions whose local copies may still hold deleted values, for example after a restore from a backup. */
   readonly outdated: readonly number[];
-  /** The partitions with data in damaged files. Rewriting these files may bring back older records. */
+  /** The partitions that have data in damaged files of the storage engine. */
   readonly damaged: readonly number[];
 }
 
 /** A partition to fetch from other owners, because data may be missing or the ring changes. */
 export interface Loss {
   readonly partition: number;
-  /** A random id that changes whenever the partition loses more data. It shows whether a refill must start again. */
+  /** A random id that changes whenever the partition loses more data. If it changes, the fetch must start again. */
   readonly lossId: string;
   /** The epoch (version of the ring) in which the partition got its current owners. */
   readonly since: number;
@@ -187,7 +187,7 @@ export type ReplicaStoreProtocol = ControlProtocol & {
   listIncomplete: [Record<never, never>, Losses];
   /** Drop the partitions that no longer belong to this node. Sent by the store's own timer. */
   tidy: [Record<never, never>, void];
-  /** Mark a refilled partition as complete. Ignored if it lost data during the refill. Never sent to a peer. */
+  /** Mark a fetched partition as complete, unless it lost more data during the fetch. Never sent to a peer. */
   refilled: [Loss, void];
   /**
    * Refuse client writes if `raised` is true, else accept them again. With `ifEmpty`, a store that holds data ignores
@@ -195,8 +195,8 @@ export type ReplicaStoreProtocol = ControlProtocol & {
    */
   fence: [{ raised: boolean; ifEmpty: boolean }, { holdsData: boolean }];
   /**
-   * Copy the store to a directory (`Engine.copyTo`). `copied` resolves when the copy is finished. Its result describes
-   * the engine at the start of the copy. Never sent to a peer.
+   * Copy the store to a directory. `copied` resolves when the copy is finished, with the statistics that the storage
+   * engine had when the copy began. Never sent to a peer.
    */
   copyStore: [
     { directory: string; onProgress: (fraction: number) => void },
@@ -213,13 +213,13 @@ export type ReplicaStoreStatus = {
   /** This store's present id in version vectors. */
   readonly actorId: ActorId;
   /**
-   * How many partitions are incomplete: they may lack acknowledged writes. Partitions copied only because the ring
-   * changes do not count. The name is fixed, because it appears on the wire and in JSON.
+   * The number of partitions whose local copy may lack acknowledged writes. Partitions that are copied only because the
+   * ring changes do not count.
    */
   readonly notWhole: number;
   /** How many partitions this node still has to copy from other nodes because the ring changes. */
   readonly awaited: number;
-  /** How many damaged places were found: when the store was opened, and in records that were read since then. */
+  /** The number of damaged places that the store has found in its files since it began to open them. */
   readonly damage: number;
   /** How often the store found something that should never happen, such as a value that does not match its CRC-32C. */
   readonly alarms: number;

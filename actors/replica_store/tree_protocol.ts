@@ -24,7 +24,7 @@ import {
   type Shaped,
 } from "../runtime/shape.ts";
 
-/** The most partitions in one `treeRoots` request, and the most key range boundaries in one `treeDigests` request. */
+/** The maximum number of partitions in a `treeRoots` request, and of range boundaries in a `treeDigests` request. */
 export const TREE_ITEMS = 1024;
 
 const cut = nullable(FIELD.key);
@@ -68,7 +68,7 @@ export const TREE_MESSAGES = {
       stamp: optional(stamped.stamp),
     }),
   },
-  /** Return the objects under these keys. A reply has a size limit: `done` says how many of the keys it covers. */
+  /** Return the objects of these keys, up to a size limit. `done` in the reply is the number of keys handled. */
   treeObjects: {
     body: record({ ...placement, keys: FIELD.keys }),
     reply: record({ ok: flag, entries, done: integer(0, PAGE_ENTRIES), ...stamped }),
@@ -87,7 +87,7 @@ export type KeyPage = Shaped<typeof TREE_MESSAGES.treeKeys.reply>;
 export type Objects = Shaped<typeof TREE_MESSAGES.treeObjects.reply>;
 export type MergeAnswer = Shaped<typeof TREE_MESSAGES.treeMerge.reply>;
 
-/** The answers of a store that refuses a request. */
+/** The empty replies that a store sends when it refuses a request. */
 export const NO_DIGESTS: Digests = { ok: false, digests: [] };
 export const NO_PIECES: CutDigests = { ok: false, digests: [], cuts: [] };
 export const NO_KEYS: KeyPage = { ok: false, keys: [], next: null, isDamaged: false };
@@ -106,6 +106,6 @@ export interface TreeStatus {
   readonly unknown: number;
   /** How many leaves all hash trees have together. */
   readonly leaves: number;
-  /** How often a hash tree did not match undamaged stored data. Any value above 0 indicates a bug. */
+  /** How often a hash tree disagreed with the stored data although no data was damaged. Above 0 means a bug. */
   readonly wrong: number;
 }

@@ -47,9 +47,9 @@ const SLICE_ENTRIES = 256;
 const SLICE_BYTES = 128 * 1024;
 /** The assumed number of keys in a key range that the hash tree has not counted yet. */
 const UNKNOWN_ENTRIES = 4 * LEAF_KEYS;
-/** The approximate size limit for one page of results. It applies to objects sent, and to records read to list keys. */
+/** The approximate maximum number of record bytes that are read to answer one request for keys or objects. */
 const PAGE_BYTES = 512 * 1024;
-/** The store remembers at most this many damaged places. */
+/** The maximum number of damaged records and blocks that the store remembers. */
 const DAMAGED_PLACES = 1_024;
 
 export interface TreesParts {
@@ -97,14 +97,14 @@ export class Trees {
     before: EncodedObject | null,
     after: EncodedObject | null,
   ): void {
-    // The hash tree may lack the old record, because damaged records were skipped. So rescan the key's range.
+    // If scans skipped damaged records, the tree may lack the old record's hash. So rescan the key's range.
     if (before !== null && this.#leftOut.has(partition)) return this.doubt(partition, key);
     const tree = this.#of(partition);
     tree.change(key, before && this.#hashOf(key, before), after && this.#hashOf(key, after));
     this.#settle(partition, tree);
   }
 
-  /** Hashes a record. Keeps the last hash, because the next write to the same key needs it again. */
+  /** Hashes a record. Caches the last hash: the next write to the key must remove that hash from the tree. */
   #hashOf(key: Uint8Array, record: EncodedObject): ObjectHash {
     if (!equalBytes(record, this.#lastRecord) || !equalBytes(key, this.#lastKey)) {
       this.#lastHash = this.parts.core.objectHash(key, record);
@@ -208,7 +208,7 @@ export class Trees {
     return { ok: true, entries, done, stamp };
   }
 
-  /** How many damaged places the scans have found. A place counts once, however often a scan meets it. */
+  /** The number of distinct damaged records and blocks that scans have found. */
   get damagedPlaces(): number {
     return this.#damaged.size;
   }
@@ -245,7 +245,7 @@ export class Trees {
     this.parts.objects.log.error(message, { partition });
   }
 
-  /** Reads and hashes a batch of records; null on failure. `isMet`: an earlier scan saw them, so skip decoding. */
+  /** Reads and hashes a batch of records; null on failure. If `isMet` is true, it does not decode the records. */
   async #read(partition: number, after: Cut, limits: Limits, isMet = false): Promise<Slice | null> {
     const { core, objects } = this.parts;
     if (objects.isClosed) return null;

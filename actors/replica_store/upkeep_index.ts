@@ -26,7 +26,7 @@ const SURVEY_AGAIN_MS = 1_000;
 export class KeyIndex {
   /** Keys that hold only tombstones. */
   readonly tombstones = new KnownKeys(isDeleted);
-  /** Keys that are not deleted, and have enough old metadata to be worth a cleanup (`objects/history.ts`). */
+  /** Live keys whose objects have enough outdated metadata to be worth a cleanup (`objects/history.ts`). */
   readonly histories: KnownKeys;
   readonly expiry: Expiry;
   readonly trees: Trees;
@@ -67,7 +67,7 @@ export class KeyIndex {
     this.trees.forget(partition);
   }
 
-  /** Rescans a partition for keys to clean up that did not fit in {@link KnownKeys}, once those that fit are done. */
+  /** Rescans a partition whose keys to clean up overflowed {@link KnownKeys}, after the listed keys were cleaned up. */
   surveyExhausted(): void {
     for (const known of [this.tombstones, this.histories]) {
       const partition = known.takeExhausted();
@@ -104,13 +104,13 @@ export class KnownKeys {
   size = 0;
   /** The number of keys whose tombstones or old metadata were removed since the store started. */
   collected = 0;
-  /** Partitions that have more keys to clean up than can be remembered. */
+  /** Partitions with keys that need a cleanup but were left out of this set because it was full. */
   readonly #more = new Set<number>();
   readonly #keys = new Map<number, Set<string>>();
 
   constructor(readonly isOne: (object: StoredObject) => boolean) {}
 
-  /** Remembers the key if its new object needs cleaning up, and otherwise forgets it. Null means no object. */
+  /** Adds the key to this set if its new `object` needs a cleanup. Otherwise, or if `object` is null, removes it. */
   note(partition: number, key: Uint8Array, object: StoredObject | null): void {
     const keys = this.#keys.get(partition);
     if (object === null || !this.isOne(object)) {

@@ -23,7 +23,7 @@ import type { RecordTrouble } from "./records.ts";
 
 /** The place where the versions of a key are stored: the replica store, or the hints for one node. */
 export interface KeyStorage {
-  /** The current round of tombstone collection. A new version carries it, so that replicas can refuse old objects. */
+  /** Returns the number of the current round of tombstone garbage collection. It is sent with each new version. */
   stamp(): number;
   /** Returns the record of the key, null if there is none, or why it cannot be read. */
   read(body: VersionRequest): EncodedObject | null | RecordTrouble;
@@ -120,7 +120,7 @@ export class VersionCreator {
     }
     const expiresMs = this.#expiryOf(body);
     const nowMs = adds || ageMs !== undefined ? this.options.wallMs() : undefined;
-    // A node that does not know the cluster's time might add to an expired counter. The increment would then be lost.
+    // Refuse the write if this node lacks the cluster's time and so cannot tell whether the counter has expired.
     const mayHaveExpired = nowMs === null && held?.siblings.some(canExpire);
     if (expiresMs === null || mayHaveExpired) {
       return this.#refuse(body, "unavailable", "this node does not know the cluster's time yet");

@@ -44,7 +44,7 @@ const PREFIX_BYTES = 10;
 /** The parts of an actor's context that {@link CoordinatorClient} uses. */
 export type ClientContext = Pick<ActorContext<OriginProtocol>, "self" | "environment" | "tracer" | "ref">;
 
-/** Sends requests to the coordinator. The calling actor must forward `answer` messages and call `sweep` regularly. */
+/** Sends requests to the coordinator. Its actor must pass on `answer` messages, and call `sweep` to detect timeouts. */
 export class CoordinatorClient {
   readonly #coordinator: Ref<CoordinatorProtocol>;
   readonly #tickets: Tickets;
@@ -52,7 +52,7 @@ export class CoordinatorClient {
   readonly #id = new Uint8Array(ID_BYTES);
   #ids = 0;
 
-  /** @param isPatient whether to wait for unresponsive nodes until the request's deadline, instead of one second */
+  /** Creates a client. With `isPatient`, requests wait for unresponsive nodes until the deadline, not just a second. */
   constructor(readonly context: ClientContext, readonly isPatient = false) {
     const { random } = context.environment;
     this.#coordinator = context.ref<CoordinatorProtocol>("coordinator");

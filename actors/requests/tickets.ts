@@ -74,7 +74,7 @@ export class Tickets {
   }
 }
 
-/** Cancels the pending requests to a member when its connection breaks, because the answers may be lost. */
+/** Cancels the pending requests to a member when the connection to it breaks, because their answers may never come. */
 export class Questions {
   readonly #cancels = new Map<NodeId, AbortController>();
 

@@ -83,7 +83,7 @@ function spreadOver(sizes: readonly number[], copies: number): Range[] {
   return sizes.map((size) => ({ least: Math.min(size, rounds - play), most: Math.min(size, rounds) }));
 }
 
-/** `members`: how many partitions each member may own. `spread`: how many replicas of a partition a zone may hold. */
+/** The limits for an assignment: partitions per member (`members`), and replicas of a partition per zone (`spread`). */
 type Shares = { readonly members: readonly Range[]; readonly spread: readonly Range[] };
 
 /** The cost of giving one more partition to a member that has `count` partitions. The cheapest member gets it. */
@@ -140,7 +140,7 @@ function rangesAround(
   zones: readonly number[][],
   spread: readonly Range[],
 ): Shares {
-  // `last` is the `price` of the last partition that a member got. `next` is the price of one more partition.
+  // For a member, `last` returns the `price` of its latest partition, and `next` the price of one more partition.
   const last = (member: number) =>
     counts[member] === 0 ? -Infinity : price(counts[member]! - 1, members[member]!);
   const next = (member: number) =>

@@ -67,7 +67,7 @@ export interface Acceptor {
   readonly promised: Ballot | null;
   /** The last ring that this member accepted, and its ballot. */
   readonly accepted: { readonly ballot: Ballot; readonly ring: Ring } | null;
-  /** The Paxos ballot for which this member blocks client writes until the next ring is chosen; null if none. */
+  /** The ballot that made this member block client writes until the next ring is chosen; null if it does not block. */
   readonly fenced: Ballot | null;
 }
 

@@ -14,7 +14,7 @@ const stored = record({
   fenced: ballot,
 });
 
-/** Encodes a member's vote for the journal, which adds a checksum. */
+/** Encodes a member's Paxos acceptor state for the node's journal. The journal adds the checksum. */
 export function encodeAcceptor({ ring, promised, accepted, fenced }: Acceptor): Uint8Array {
   const vote = accepted && { ballot: accepted.ballot, ring: encodeRing(accepted.ring) };
   return encodeMsgpack({ ring: encodeRing(ring), promised, accepted: vote, fenced });
@@ -24,7 +24,7 @@ export type DecodedAcceptor =
   | { readonly ok: true; readonly acceptor: Acceptor }
   | { readonly ok: false; readonly message: string };
 
-/** Decodes a member's vote. If the bytes are damaged, `ok` is false; the function never throws. */
+/** Decodes a member's Paxos acceptor state. If the bytes are damaged, `ok` is false; the function never throws. */
 export function decodeAcceptor(bytes: Uint8Array): DecodedAcceptor {
   try {
     const { ring, promised, accepted, fenced } = shape(stored, decodeMsgpack(bytes));

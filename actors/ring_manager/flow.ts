@@ -94,7 +94,7 @@ export class Flow {
     return sent;
   }
 
-  /** Min-cost flow: raises the potentials so that the next cheapest arc can be used. False if no more can flow. */
+  /** Raises the nodes' potentials just enough to make one more arc usable. Returns false if the flow is maximal. */
   #raise(): boolean {
     let step = Infinity;
     for (let node = 0; node < this.#nodes; node++) {

@@ -140,7 +140,7 @@ function isEmptied(ring: Ring, reports: MoveReports): boolean {
     report.isEmptied === true;
 }
 
-/** Whether a node stays a member, no matter whether the change under way is completed or cancelled. */
+/** Whether a node stays a member both if the running membership change completes and if it is cancelled. */
 export function isStaying({ change }: Ring, id: NodeId): boolean {
   return change === null || ![change.joining, change.leaving, ...change.gone].includes(id);
 }

@@ -13,7 +13,7 @@ import { checkMember, type Member, type Ring } from "./ring.ts";
 export type Change =
   | { readonly kind: "join"; readonly member: Member }
   | { readonly kind: "leave"; readonly id: NodeId }
-  /** A new member takes the place of another one. `isGone`: the old one cannot hand over its data. */
+  /** `member` replaces the member `id`. `isGone` is true if the old member cannot hand over its data. */
   | { readonly kind: "replace"; readonly id: NodeId; readonly member: Member; readonly isGone?: boolean }
   | { readonly kind: "force-remove"; readonly id: NodeId };
 

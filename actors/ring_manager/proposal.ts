@@ -21,9 +21,9 @@ import { decodeRing, encodeRing, sameRing } from "./ring_codec.ts";
 export interface ProposalInput {
   /** The proposer's current ring. Its members vote. */
   readonly ring: Ring;
-  /** The proposed next ring. To end a vote that another proposer left unfinished, pass `unchanged(ring)`. */
+  /** The proposed next ring. Pass `unchanged(ring)` to only finish a vote that another proposer has abandoned. */
   readonly next: Ring;
-  /** If true, the vote blocks client writes, and `next` is proposed only if all members promise and hold no data. */
+  /** Whether the vote blocks client writes. If so, `next` is proposed only if every member reports that it is empty. */
   readonly fence: boolean;
   /** The Paxos ballot of this proposal. It is higher than every other ballot that the proposer knows. */
   readonly ballot: Ballot;
@@ -45,7 +45,7 @@ export type ProposalOutcome =
 export type Step =
   | { readonly kind: "wait" }
   | { readonly kind: "accept"; readonly request: AcceptRequest }
-  /** The ballot is over. `learn`: a chosen ring that all members must adopt; null if none is known. */
+  /** The ballot is over. `learn` is the ring that was chosen, to be sent to all members; null if none is known. */
   | { readonly kind: "done"; readonly outcome: ProposalOutcome; readonly learn: Ring | null };
 
 const WAIT: Step = { kind: "wait" };
@@ -63,7 +63,7 @@ export class Proposal {
   /** The highest-ballot ring that a member reports as accepted. Paxos requires proposing it instead of our own ring. */
   #pending: { readonly ballot: Ballot; readonly ring: Ring } | null = null;
   #value: Ring | null = null;
-  /** Why the membership change was abandoned. Reported only after a vote on a no-op ring has unblocked writes. */
+  /** Why the membership change was abandoned. The caller is told after client writes have been unblocked. */
   #verdict: ProposalOutcome | null = null;
   #isOver = false;
 
@@ -128,9 +128,9 @@ export class Proposal {
   }
 
   /**
-   * When a member is removed, checks that a majority of the remaining members is alive, so that later votes can
-   * succeed. A member counts as alive if it has promised this ballot, or if it is only just joining. If the removal is
-   * already under way, a member that replied with a refusal counts too.
+   * Whether a majority of the members that remain after a removal is alive. Later votes need such a majority. Members
+   * count as alive if they have promised this ballot or are new in the proposed ring. During a membership change,
+   * members that refused to vote count too.
    */
   #leavesMajority(): boolean {
     const { ring, next } = this.input;

@@ -192,7 +192,7 @@ function checkOwners(ring: Ring): string | null {
   return null;
 }
 
-/** Returns the valid numbers of owners per partition. During a join or leave, the old and the new number are valid. */
+/** How many owners a partition may have. During a join or leave, both the count before and after it are allowed. */
 function copiesOf({ n, members, change }: Ring): ReadonlySet<number> {
   const isGrowingOrShrinking = change !== null && (change.joining ?? change.leaving) !== null;
   const least = isGrowingOrShrinking ? members.length - 1 : members.length;

@@ -37,7 +37,7 @@ const CHECKSUM_BYTES = 4;
 /** Identifies a ring in gossip: its epoch, and the CRC-32C of its bytes. */
 export type RingDigest = { readonly epoch: number; readonly checksum: number };
 
-/** `newer-format`: a later version of denamo wrote the bytes. `unsound`: they do not describe a valid ring. */
+/** A decoded ring, or an error: the bytes are from a later release (`newer-format`), or are invalid (`unsound`). */
 export type DecodedRing =
   | { readonly ok: true; readonly ring: Ring }
   | { readonly ok: false; readonly code: "damaged" | "newer-format" | "unsound"; readonly message: string };

@@ -43,7 +43,7 @@ export interface RingManagerOptions {
   readonly core: typeof RING_MANAGER_CORE;
 }
 
-/** If a vote on the next ring blocks client writes for this long, the node asks for the outcome of that vote. */
+/** If a proposed ring change blocks client writes for this long, the node asks whether the change was committed. */
 const FENCE_LEASE_MS = 10_000;
 const TICK_MS = 1_000;
 
@@ -65,12 +65,12 @@ type Inquirer = { inquire: [Record<never, never>, void] };
 
 class RingManager {
   #vote: Acceptor;
-  /** When a vote on the next ring began to block client writes, or when this node last asked for its outcome. */
+  /** When a proposed ring change began to block client writes, or when this node last asked if it was committed. */
   #fencedAt: number;
   /**
-   * True if this node was joining a cluster and failed to save that cluster's ring. The ring may have reached the disk
-   * anyway, so a restart could complete the join. A joining node must be empty, so it refuses client writes until it
-   * has saved its old ring again.
+   * Whether this node failed to save the ring of a cluster that it was joining. If the ring reached the disk anyway, a
+   * restart completes the join. Only an empty node may join, so the node refuses client writes until it has saved its
+   * old ring again.
    */
   #isInDoubt = false;
 
@@ -204,7 +204,7 @@ class RingManager {
     for (const actor of SUBSCRIBERS) this.context.announce<Subscriber, "ring">(actor, "ring", { ring });
   }
 
-  /** Blocks client writes if the replica store is empty. Returns whether the store has data; null without a reply. */
+  /** Asks the replica store to block client writes if it is empty. Returns whether it has data; null if no reply. */
   async #raiseFence(): Promise<boolean | null> {
     const store = this.context.ref<ReplicaStoreProtocol>("replica_store");
     const asked = store.ask("fence", { raised: true, ifEmpty: true }, { timeoutMs: 2_000 });
@@ -212,7 +212,7 @@ class RingManager {
     return reply === null ? null : reply.holdsData;
   }
 
-  /** Tells the replica store whether to refuse client writes: during some votes on the ring, or an unsaved join. */
+  /** Tells the replica store whether to refuse client writes because a ring change is still undecided. */
   #setFence(): void {
     const raised = this.#vote.fenced !== null || this.#isInDoubt;
     const fence = { raised, ifEmpty: false };

@@ -21,7 +21,7 @@ export const RING_MANAGER_MESSAGES = {
   accept: { body: acceptRequest, reply: acceptReply },
   /** Return the epoch and the checksum of this member's ring, and whether the member may vote on the next ring. */
   voter: { body: record({}), reply: record({ ...digest, votes: flag }) },
-  /** Let a member vote again after it was restored from a backup. Its ring must have this epoch and checksum. */
+  /** Let a member that was restored from a backup vote on ring changes again, if it has this ring (epoch, checksum). */
   restoreVote: { body: record(digest), reply: record({ ok: flag }) },
 };
 
@@ -31,7 +31,7 @@ export type RingManagerProtocol = ProtocolOf<typeof RING_MANAGER_MESSAGES> & {
   sendRing: [{ node: NodeId }, void];
   /** Replace this node's ring by the ring of the cluster that it joins. Never sent to a peer. */
   install: [{ ring: Uint8Array }, { readonly ok: true } | Refusal];
-  /** Tell the replica store again whether a vote on the ring blocks client writes. Never sent to a peer. */
+  /** Repeat to the replica store whether it must block client writes during a ring change. Never sent to a peer. */
   refence: [Record<never, never>, void];
   /** Check whether a vote on the next ring has blocked client writes for too long. Sent by the actor's own timer. */
   tick: [Record<never, never>, void];

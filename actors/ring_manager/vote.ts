@@ -11,12 +11,12 @@ import { encodeRing } from "./ring_codec.ts";
 
 export type VoteContext = Pick<ActorContext<Protocol>, "ref" | "environment">;
 
-/** The longest time for each phase of a vote. */
+/** The timeout for each of the two Paxos phases of a vote on the next ring. */
 export const PHASE_MS = 3_000;
 
 /** The first delay before a member that has not replied is asked again. The delay doubles each time. */
 const RETRY_MS = 50;
-/** The proposer stops retrying an unreachable member after this time, for the current phase of the vote. */
+/** In each Paxos phase, the proposer stops retrying an unreachable member after this time. */
 const REACH_MS = 1_000;
 
 /** Runs one Paxos ballot on a proposed next ring. The new ballot is higher than `above`, the highest one seen. */

@@ -107,7 +107,7 @@ export class Asks {
   readonly #pending = new Map<number, PendingAsk>();
   #lastId: number;
 
-  /** `limit` is the maximum number of pending requests. `random` chooses the first request id. */
+  /** Create an empty table for at most `limit` pending requests. `random` chooses the first request id. */
   constructor(readonly clock: Clock, random: Random, readonly limit: number = LIMITS.asks) {
     this.#lastId = random.integer(2 ** 32);
   }

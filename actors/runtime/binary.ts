@@ -194,7 +194,7 @@ export function flag(mask: number): Layout<boolean> {
   };
 }
 
-/** An optional boolean: true sets the flag `yes`, false sets the flag `no`. If `no` is 0, false is read as absent. */
+/** An optional boolean: true sets the flag bit `yes`, false sets `no`. Without `no`, false decodes as undefined. */
 export function option(yes: number, no = 0): Layout<boolean | undefined> {
   return {
     mask: yes | no,
@@ -210,7 +210,7 @@ export function optional<T>(mask: number, inner: Layout<T>): Layout<T | undefine
   return { ...flagged(mask, mask, inner, undefined), isOptional: true };
 }
 
-/** A field that may be null. The flag bit `mask` is set if a value follows or if the field is null: `says` chooses. */
+/** A field that may be null. `says` tells what a set flag bit `mask` means: a value follows, or the field is null. */
 export function nullable<T>(mask: number, says: "follows" | "null", inner: Layout<T>): Layout<T | null> {
   return flagged(mask, says === "follows" ? mask : 0, inner, null);
 }

@@ -8,7 +8,7 @@ const scratch = new DataView(new ArrayBuffer(8));
 
 /** Writes fields into a buffer. `byte_reader.ts` has an example. */
 export class ByteWriter {
-  /** The minor protocol version of the receiver. Fields that were added in later versions are not written. */
+  /** The minor protocol version of the node that will read these bytes. Fields of later versions are left out. */
   minor = 0;
   protected target: Uint8Array<ArrayBuffer>;
   protected next = 0;

@@ -143,7 +143,7 @@ export class Cell implements Child, Runnable {
     this.#wake();
   }
 
-  /** See {@link Child.stop}. This does not wait for a handler that still runs. */
+  /** Stop the actor, without waiting for a handler that still runs; see {@link Child.stop}. */
   async stop(forGood: boolean): Promise<void> {
     this.#closed ||= forGood;
     if (this.#instance === undefined) return this.#flush();

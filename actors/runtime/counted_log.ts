@@ -19,7 +19,7 @@ const PERIOD_MS = 60_000;
 const LONGEST_PERIOD_MS = 3_600_000;
 /** How many lines with the same message but different fields are written in one period. */
 const MOST_VARIANTS = 20;
-/** The maximum number of distinct log messages whose repetitions are counted. The code has about a hundred. */
+/** The maximum number of distinct log messages whose repetitions are counted. */
 const MOST_MESSAGES = 500;
 
 /** The count of one repeated message. */
@@ -37,7 +37,7 @@ interface Repeated {
 export interface CountedLogOptions {
   /** The log to write to. */
   readonly log: Log;
-  /** Tells when a counting period is over. */
+  /** The clock that times the periods in which repeated log lines are counted. */
   readonly clock: Clock;
   /** Write repeated lines too, instead of counting them. This helps to find a bug. Default false. */
   readonly isVerbose?: boolean;

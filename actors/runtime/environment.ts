@@ -158,8 +158,8 @@ export interface Listener {
    */
   accept(): Promise<Connection>;
   /**
-   * How many file descriptors are missing from the reserve that the process keeps for files and cluster members. While
-   * any are missing, the node must close a client's connection before it accepts a new client.
+   * The process keeps some file descriptors in reserve for files and cluster members. This number says how many the
+   * reserve lacks. While it is above 0, the node must close a client's connection before it accepts a new client.
    */
   readonly missing: number;
   /** Stop accepting connections. */

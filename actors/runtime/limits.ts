@@ -8,19 +8,19 @@ const MIB = 1024 * KIB;
 
 /** All limits. The end of a name tells the unit: `Bytes` for sizes, `Ms` for milliseconds. The others are counts. */
 export const LIMITS = {
-  /** Size of a key, and of a field name in a Redis hash. It is small, because some engines keep all keys in memory. */
+  /** Maximum size of a key, and of a field name in a Redis hash. Some engines keep all keys in memory. */
   keyBytes: 1 * KIB,
   /** Size of a key in the storage engine. The stored key of a Redis hash field combines the key and the field name. */
   storedKeyBytes: 3 * KIB + 5,
-  /** Size of one value. */
+  /** Maximum size of one value. */
   valueBytes: 8 * MIB,
-  /** Siblings of one key. Only checked when a node creates a version, because merging versions must never fail. */
+  /** Maximum number of siblings of a key. Checked when a node creates a version, but not when it merges versions. */
   siblings: 100,
-  /** Size of all values of a key together with their version vector. Only checked when a node creates a version. */
+  /** Maximum size of a key's values plus their version vector. Only checked when a node creates a version. */
   objectBytes: 12 * MIB,
-  /** Entries in a key's version vector. After each restart, a node's first write to the key adds a new entry. */
+  /** Maximum number of entries in a key's version vector. A node's first write to the key after a restart adds one. */
   clockEntries: 4096,
-  /** Version vector entries that a write may produce. Lower than `clockEntries`, to leave room for later merges. */
+  /** Maximum version vector entries after a write. Lower than `clockEntries`, because merging may add more entries. */
   newClockEntries: 1024,
   /** How many request ids of overwritten writes a key keeps, so that a late retry of such a write is recognised. */
   replacedRequests: 64,
@@ -33,45 +33,45 @@ export const LIMITS = {
    * far above `objectBytes`, because a read may have to return different siblings from every replica.
    */
   messageBytes: 256 * MIB,
-  /** Size of a frame during the handshake. It is small, because the other side has not yet proved who it is. */
+  /** Maximum size of a frame during the handshake. It is small, because the sender is not authenticated yet. */
   handshakeBytes: 4 * KIB,
   /** How deep arrays and maps may be nested in a decoded msgpack value. */
   msgpackDepth: 32,
-  /** Elements in one msgpack message. This bounds memory use: a one-byte element takes about 8 bytes when decoded. */
+  /** Maximum number of elements in one msgpack message. It bounds the memory that the decoded message takes. */
   msgpackItems: 1_048_576,
-  /** The fewest characters of a cluster's secret. A random text of this length cannot be guessed. */
+  /** Minimum number of characters in a cluster's secret. A random text of this length cannot be guessed. */
   secretChars: 32,
-  /** The fewest characters of a user's password. A random text of this length cannot be guessed. */
+  /** Minimum number of characters in a user's password. A random text of this length cannot be guessed. */
   passwordChars: 24,
   /** Size in UTF-8 of a short text: the name of a cluster, a zone or a user, a password, or the address of a member. */
   nameBytes: 256,
   /** Size in UTF-8 of a file path that an operator sends to a node. Linux has the same limit (PATH_MAX). */
   pathBytes: 4 * KIB,
-  /** Members of a ring. The number is limited because an encoded ring must fit in one network frame. */
+  /** Maximum number of members of a ring. An encoded ring must fit in one network frame. */
   members: 1024,
-  /** Partitions of a ring (Q). The number is limited because an encoded ring must fit in one network frame. */
+  /** Maximum number of partitions of a ring (Q). An encoded ring must fit in one network frame. */
   partitions: 65536,
   /** Limit on members × partitions of a ring. Assigning partitions to members takes 100 bytes of memory per pair. */
   claimCells: 4_194_304,
-  /** The most ids of removed members in a ring. A ring keeps them for ever; at the limit, no member can be removed. */
+  /** Maximum number of removed members whose ids a ring remembers. At the limit, no further member can be removed. */
   removedMembers: 65_536,
-  /** Replicas of a key (N). */
+  /** Maximum number of replicas of a key (N). */
   replicas: 16,
-  /** Messages that wait for one actor, unless its specification sets another limit. */
+  /** Default for the maximum number of messages in an actor's mailbox. */
   mailbox: 65536,
   /** Messages that an actor handles before the next actor has its turn. */
   messagesPerSlice: 64,
   /** Messages that a node handles before the event loop can serve sockets and timers again. */
   messagesPerTurn: 10_000,
-  /** Requests (`ask`) on one node that wait for a reply at the same time. */
+  /** Maximum number of requests between actors (`ask`) that wait for a reply on one node. */
   asks: 65536,
-  /** Client connections of one node. */
+  /** Maximum number of client connections to one node. */
   connections: 4096,
   /** Connections of one user to one node. Lower than `connections`, so that other users can still connect. */
   connectionsPerUser: 2048,
   /** Unanswered requests of one connection. At the limit the node stops reading from the connection. */
   requestsPerConnection: 1024,
-  /** The initial limit on a connection's unanswered requests. Each answer adds 2, up to `requestsPerConnection`. */
+  /** A new connection may have this many unanswered requests. Each answer raises this limit by 2. */
   firstRequests: 32,
   /** Bytes of answers that a client has not read yet. At the limit the node reads no more requests from this client. */
   clientOutputBytes: 4 * MIB,
@@ -81,7 +81,7 @@ export const LIMITS = {
   peerOutputBytes: 64 * MIB,
   /** Client requests that one coordinator handles at the same time. Further requests are answered with `overloaded`. */
   requestsInFlight: 16384,
-  /** Size of an atomic batch of changes to a store. */
+  /** Maximum size of an atomic batch of changes to a store. */
   batchBytes: 48 * MIB,
   /**
    * Size at which a journal segment is complete and a new segment begins. Segments must not be too large: after a
@@ -94,7 +94,7 @@ export const LIMITS = {
   reserveBytes: 72 * MIB,
   /** Size of the hints for one member that is away. At the limit, the node accepts no more hints for this member. */
   hintTargetBytes: 256 * MIB,
-  /** Size of the hints for all members together. */
+  /** Maximum size of the hints that a node keeps for all other members together. */
   hintBytes: 1024 * MIB,
   /** The pause before a store repeats a write, a flush or a compaction that failed because the disk was full. */
   fullProbeMs: 1_000,
@@ -102,7 +102,7 @@ export const LIMITS = {
   deadBytes: 16 * MIB,
   /** After a failure to remove outdated records from its log, a store waits this long before it tries again. */
   cleaningPauseMs: 10_000,
-  /** The most bytes per second for work in the background, unless an operator sets another limit. */
+  /** Default for the maximum rate of background work, in bytes per second. */
   backgroundBytesPerS: 64 * MIB,
   /** Background work is slowed down when client requests are slow, but never below this many bytes per second. */
   backgroundLeastBytesPerS: MIB,
@@ -114,7 +114,7 @@ export const LIMITS = {
   deadlineMs: 60_000,
   /** The deadline of a request that does not set a deadline. */
   defaultDeadlineMs: 5_000,
-  /** Bytes of text that wait to be written to standard output or standard error. Further text is dropped. */
+  /** Maximum size of the text that is buffered for standard output or standard error. Further text is dropped. */
   outputBytes: 1 * MIB,
   /** A connection is closed if its handshake takes longer than this. */
   handshakeMs: 5_000,

@@ -74,7 +74,7 @@ export class DeadLetters {
 
   constructor(readonly log: Log) {}
 
-  /** Count a message that was not handled. Only the 1st, 2nd, 4th, 8th and so on is logged, to keep the log short. */
+  /** Count a message that was not handled. Logs only the 1st, 2nd, 4th, 8th and so on of these messages. */
   add(to: Address, kind: string, reason: DeadLetterReason): void {
     this.count++;
     if (Number.isInteger(Math.log2(this.count))) {

@@ -2,9 +2,9 @@
 
 /** A protocol version. */
 export interface Version {
-  /** Raised when older and newer versions can no longer talk to each other. */
+  /** The major version. It is incremented when a change breaks compatibility with older releases. */
   readonly major: number;
-  /** Raised when something is added, but older and newer versions can still talk to each other. */
+  /** The minor version. It is incremented for additions that keep compatibility with older releases. */
   readonly minor: number;
 }
 

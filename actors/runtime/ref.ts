@@ -26,7 +26,7 @@ export class ActorRef<P extends Protocol> implements Ref<P> {
   readonly #remote: boolean;
   #cell: Cell | undefined;
 
-  /** `to` is an address, or the name of an actor of this node. Without `sender`, the messages come from no actor. */
+  /** Creates a ref to `to`: an address, or the name of a local actor. Omit `sender` if the caller is not an actor. */
   constructor(host: Host, to: string | Address, sender?: Instance) {
     this.address = typeof to === "string" ? { node: host.node, actor: to } : to;
     this.#host = host;

@@ -22,13 +22,13 @@ export type Strategy = "one-for-one" | "one-for-all" | "rest-for-one";
 export interface Intensity {
   /** The number of restarts that are allowed within `withinMs`; 0 allows none. */
   readonly restarts: number;
-  /** The length of the period, in milliseconds. */
+  /** The length of the sliding window in which restarts are counted, in milliseconds. */
   readonly withinMs: number;
 }
 
 /** How long a supervisor waits before a restart. */
 export interface Backoff {
-  /** The wait before the first restart. It doubles with each further restart. Up to half of it is skipped at random. */
+  /** The wait before the first restart; it doubles for each further one. Jitter shortens each wait by up to half. */
   readonly minMs: number;
   /** The longest wait before any restart. The wait stops doubling when it reaches this limit. */
   readonly maxMs: number;

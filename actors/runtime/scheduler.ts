@@ -24,7 +24,7 @@ export interface Runnable {
   run(limit: number): number;
 }
 
-/** After this many messages in one turn of the event loop, the scheduler sets a 0 ms timer to detect the next turn. */
+/** After this many messages, the scheduler sets a 0 ms timer, which tells it when the event loop's next turn begins. */
 const LONG_TURN = LIMITS.messagesPerTurn / 10;
 
 /** The run queue of one actor system. */

@@ -176,8 +176,8 @@ export class Tracer {
   }
 
   /**
-   * Convert a monotonic time to a wall-clock time by adding the offset between the two clocks. Each call measures this
-   * offset again. The wall clock rounds down to whole milliseconds, so the largest offset measured is the most exact.
+   * Convert a monotonic time to a wall-clock time by adding the offset between the two clocks. The wall clock rounds
+   * down to whole milliseconds, so the largest offset measured so far is used, unless the wall clock has jumped.
    */
   #wallMs(now: number): number {
     const wallAtZeroMs = this.#clock.wall() - now;
@@ -199,7 +199,7 @@ export class OpenSpan {
   #lastStep: OpenSpan | null = null;
   #isOver = false;
 
-  /** Called only by {@link Tracer}. */
+  /** Create a span. Only {@link Tracer} calls this constructor. */
   constructor(trace: Uint8Array, onEnd: OnEnd, open: (name: string) => OpenSpan) {
     this.trace = trace;
     this.#onEnd = onEnd;

@@ -29,9 +29,8 @@ export function linkFaults(active: readonly Fault[]): LinkFaults {
 }
 
 /**
- * Compute a simulated disk's settings from its active faults, `own`. A `no-space` fault sets the disk's capacity a
- * little above `usedBytes`, but never above the current `capacityBytes`. Without this cap, the capacity would grow with
- * the files.
+ * Compute a simulated disk's settings from its active faults, `own`. A `no-space` fault lowers the disk's capacity from
+ * `capacityBytes` to a little above `usedBytes`. It never raises the capacity.
  */
 export function diskFaults(own: readonly Fault[], usedBytes: number, capacityBytes: number): DiskFaults {
   const healthy = new DiskFaults();

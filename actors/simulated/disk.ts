@@ -53,7 +53,7 @@ export type DiskSnapshot = ReadonlyMap<string, Uint8Array | null>;
 export class SimulatedDisk {
   /** Change these fields to inject faults. */
   readonly faults: DiskFaults = new DiskFaults();
-  /** Called before each operation. To make it fail, this function may throw a {@link DiskError} or end the process. */
+  /** Runs before each disk operation. The hook may inject a fault: throw a {@link DiskError} or end the process. */
   beforeEach: ((operation: DiskOperation, path: string) => void) | null = null;
 
   readonly #events: Events;

@@ -114,7 +114,7 @@ export class Events {
     }
   }
 
-  /** Whether any live process has a scheduled event. `isMeant` selects the machines to check. */
+  /** Whether a live process on a machine that `isMeant` accepts has a scheduled event. */
   isAwaited(isMeant: (machine: string) => boolean): boolean {
     return this.#heap.some(({ owner, task }) =>
       task !== null && owner?.alive === true && isMeant(owner.node)

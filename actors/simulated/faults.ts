@@ -18,7 +18,7 @@ export type KindFacts = {
   readonly lastsMs: readonly [low: number, high: number];
   /** Whether this kind of fault can destroy synced data. A run injects such faults into one node only. */
   readonly loses?: true;
-  /** The fault's effect on the node's process: it stays down, or restarts when the fault begins or when it ends. */
+  /** How the fault affects the node's process: it is down during the fault, or restarts at the fault's start or end. */
   readonly process?: "down" | "restarted first" | "restarted last";
   /** Whether the fault is a request to change the members of the cluster. */
   readonly isMembership?: true;

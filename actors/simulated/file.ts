@@ -168,7 +168,7 @@ function apply(contents: GrowingBytes, change: Change): void {
   else contents.resize(change.sizeBytes);
 }
 
-/** A random number of bytes from the beginning of `bytes`, perhaps none. */
+/** Returns a prefix of `bytes` with a random length, which may be 0. */
 function head(bytes: Uint8Array, random: SimulatedRandom): Uint8Array {
   return bytes.subarray(0, random.integer(bytes.length + 1));
 }

@@ -42,7 +42,7 @@ export class Names implements Tree<SimulatedFile> {
     return new Set([...this.#visible.values()].filter((entry) => entry !== "directory"));
   }
 
-  /** The files below `directory` whose names are durable, with their durable bytes. */
+  /** Returns the files below `directory` that are sure to survive a power cut, each with its synced bytes. */
   durableFiles(directory: string): Map<string, Uint8Array> {
     const files = new Map<string, Uint8Array>();
     for (const [path, entry] of this.#durable) {

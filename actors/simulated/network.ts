@@ -91,7 +91,7 @@ export class SimulatedNetwork {
     for (const faults of this.#sockets.values()) Object.assign(faults, { exhaustedRate: 0, scanRate: 0 });
   }
 
-  /** The network, as one process uses it. Once the process has ended, the promises of its calls never settle. */
+  /** Returns the `Network` that one process uses. After the process has ended, its network calls never settle. */
   forProcess(process: Process): Network {
     return {
       listen: (endpoint) => process.alive ? this.#listen(process, endpoint) : never(),

@@ -46,7 +46,7 @@ export class SimulatedRandom implements Random {
     return low + this.next() * (high - low);
   }
 
-  /** True with probability `rate`. A rate of 0 draws no random number, so it does not change later results. */
+  /** Returns true with probability `rate`. A rate of 0 consumes no number from the random stream. */
   chance(rate: number): boolean {
     return rate > 0 && this.next() < rate;
   }

@@ -212,7 +212,7 @@ export class Simulation {
     return this.#events.nextAt() === null;
   }
 
-  /** Whether any live process has a scheduled event. `isMeant` selects the machines to check. */
+  /** Whether a live process has a scheduled event on any machine for which `isMeant` returns true. */
   isAwaited(isMeant: (machine: string) => boolean): boolean {
     return this.#events.isAwaited(isMeant);
   }

@@ -178,7 +178,7 @@ export class Stream implements Connection {
   onCredit(credit: number): void {
     this.#inFlightBytes -= credit;
     if (credit === 0 || this.#writers.length === 0) return;
-    // Use a separate event, so that the writer's code does not run within the reader's call.
+    // Resume blocked writers in a separate event, so that their code does not run inside the reader's call.
     const { events, lane } = this.parts;
     events.schedule(0, this.process, `window ${lane.connection}`, () => this.#serveWriters());
   }

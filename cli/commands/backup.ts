@@ -89,7 +89,7 @@ export interface Part {
   readonly member: { readonly node: string; readonly address: string } & BackupOutcome;
   /** The epochs of the member's ring before and after the backup. */
   readonly epochs: readonly number[];
-  /** True if the member knew of no missing writes in any of its partitions, before and after its backup. */
+  /** True if, both before and after its backup, the member knew of no writes that its partitions lack. */
   readonly isComplete: boolean;
   /** The ids of the nodes for which this member still held hints (undelivered writes) when its backup began. */
   readonly owes: readonly string[];

@@ -10,7 +10,7 @@ const NODE_PORT = 3001;
 /** The first port for Redis clients. Redis itself uses 6379. */
 const REDIS_PORT = 6380;
 const HTTP_PORT = 8080;
-/** The highest value of `--port`. It leaves room for the Redis and HTTP ports, which are a fixed offset higher. */
+/** The highest value of `--port`. The Redis and HTTP ports are derived from it, and must still be valid ports. */
 const HIGHEST_PORT = 60_000;
 /** The system uses the ports from this number on for outgoing connections. */
 const FIRST_OUTGOING_PORT = 32768;

@@ -91,7 +91,7 @@ export function showVerdict({ problems }: Verdict, paint: Paint, columns = Infin
   return lines.join("\n") + "\n";
 }
 
-/** Describe the worst problem in one line. The line tells the user to run the command `more` for details. */
+/** Describe the worst problem in one line. `more` is the command that the line recommends for details. */
 function verdictLine({ severity, problems }: Verdict, more: string): string {
   const [worst, ...rest] = problems;
   if (worst === undefined) return severity;

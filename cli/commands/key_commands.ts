@@ -32,7 +32,7 @@ type RequestFlags = Values<typeof REQUEST> & {
   readonly context?: Uint8Array | undefined;
 };
 
-/** Send a request with the options from the flags. If the user wants its trace, show it after `send` has ended. */
+/** Send a request with the options from the flags. If the flags ask for the request's trace, print it afterwards. */
 async function request<T>(
   name: string,
   flags: RequestFlags,
@@ -105,7 +105,7 @@ export const get = command({
       if (!flags.raw) answer(context, shownFound(found));
       return found.values;
     });
-    // Print a raw value after the request's trace. The value may lack a final line break, so nothing may follow it.
+    // Print a raw value last, after the request's trace, because the value may not end with a line break.
     if (flags.raw && values.length === 1) context.terminal.outBytes(values[0]!);
     else if (flags.raw && values.length > 1) {
       const advice = "read them without --raw, then put one value with the context";

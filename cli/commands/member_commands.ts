@@ -155,7 +155,7 @@ export const replace = command({
     await using client = await connectTo(flags, context);
     if (flags.plan) return await showPlan(client, context, { kind: "replace", id, known });
     const outcome = await client.admin("replace", { known, old: id });
-    // The refusal `address-taken` names the member that has the new node's address.
+    // Check whether the error names the member to replace. `address-taken` does if that member has this node's address.
     const isNamed = !outcome.ok && outcome.message.includes(id);
     const { epoch } = accepted(outcome, {
       ...REPLACE_ADVICE,

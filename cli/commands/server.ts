@@ -46,8 +46,8 @@ export const server = command({
     const others = otherAuthorities(terminal.variables());
     if (others !== null && hasSecret) say(others);
     const founds = config.seeds.length === 0 && await isNew(config, context);
-    // Warn about a newly founded cluster even if this start does not finish. Once the data directory exists, no later
-    // start prints that warning.
+    // Warn that this node has founded a new cluster, even if the start fails or is interrupted. Later starts find an
+    // existing data directory, and do not warn.
     const warnIfFounded = async () => {
       if (founds && !await isNew(config, context)) say(FOUNDS);
     };

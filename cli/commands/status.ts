@@ -149,7 +149,7 @@ function repaired(repair: NodeStatus["repair"]): string {
   ].join(", ");
 }
 
-/** The usual time from a delete to the collection of its tombstone: the pause between rounds, and a round's waits. */
+/** The usual time from a delete until its tombstone is collected: the time between two collections, plus one run. */
 const COLLECTED_AFTER_MS = COLLECTOR_CORE.everyMs + 1.5 * COLLECTOR_CORE.waitMs;
 
 function tombstones({ store, collection }: NodeStatus, paint: Paint): string {

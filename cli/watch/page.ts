@@ -91,14 +91,14 @@ function figures({ look, history: { samples } }: Page, columns: number, paint: P
   return rows.map(([name, text]) => `${paint.dim(name.padEnd(NAME_COLUMNS))}${text}`);
 }
 
-/** A rate for people: a number without a fraction, unless it is small. */
+/** Formats a rate for display: one decimal place for small rates, otherwise a whole number. */
 function perSecond(rate: number): string {
   return rate > 0 && rate < 9.5 ? rate.toFixed(1) : Math.round(rate).toLocaleString("en");
 }
 
 const HEADINGS = ",node,>partitions,>reads/s,>writes/s,>p99 ms,>hints,>cpu,>memory,zone".split(",");
 
-/** Returns the lines of the table with the members from `from` up to `to`. Members that are not alive come first. */
+/** Formats the rows `from` to `to` (exclusive) of the member table. Members that are not alive come first. */
 function memberTable(members: Look["members"], columns: number, paint: Paint, from: number, to: number) {
   const rank = { down: 0, suspect: 1, alive: 2 };
   const sorted = members.toSorted((a, b) =>

@@ -30,7 +30,7 @@ import { remaining } from "../wire/control_codec.ts";
 import type { Frame } from "../wire/frame.ts";
 import { DONE, FAILED, GOT } from "../wire/messages/key_messages.ts";
 
-/** The message numbers of answers to reads and writes. Each such answer lets its connection carry more requests. */
+/** The types of the messages that answer reads and writes. Only these answers count for a connection's flow control. */
 const COUNTED: ReadonlySet<number> = new Set([GOT.number, DONE.number, FAILED.number]);
 
 /**
@@ -114,7 +114,7 @@ export class Calls {
 
   // --- choosing a node ---------------------------------------------------------------------------------------
 
-  /** Returns how usable a node is, as a number from {@link FITNESS}. A lower number is better. */
+  /** Returns a node's health rank, one of {@link FITNESS}. A lower number is better. */
   fitnessOf(link: Link): number {
     const fitness = link.fitness(this.#beatAt, this.#patienceBeats);
     return fitness === FITNESS.fit && this.#links.isFar(link.node.address) ? FITNESS.far : fitness;
@@ -244,8 +244,8 @@ export class Calls {
     this.#hedges.observe(now - pending.sentAt);
     link.onServed();
     for (const { link, afterMs } of pending.refusals) link.onFault(now, afterMs);
-    // Another node has answered first, so count a fault against each node that has not answered this call yet. Skip
-    // nodes that already count as unresponsive, because the client avoids them anyway.
+    // The call has succeeded. Record a fault for each node that also received it and has not answered, unless that node
+    // already counts as unresponsive.
     for (const slow of pending.awaited) if (this.fitnessOf(slow) < FITNESS.silent) slow.onFault(now, 0);
     this.#finish(pending, outcome);
   }

@@ -37,7 +37,7 @@ export class Client implements AsyncDisposable {
   /** The first of the given addresses. {@link Client.ping} and {@link Client.admin} always use this node. */
   readonly address: string;
   readonly #calls: Calls;
-  /** Sends `ping` and `admin` calls to the node at `address`. Same object as `#calls` if no other node is used. */
+  /** Sends `ping` and `admin` calls, which always go to the node at `address`. */
   readonly #operator: Calls;
   readonly #requests: Requests;
   readonly #verbs: Verbs;

@@ -57,7 +57,7 @@ function isDefinite(
 /** Error codes after which the client tries a second node, because the problem may affect only the first node. */
 const DOUBTFUL: ReadonlySet<ClientErrorCode> = new Set(["quorum-unmet", "unavailable", "timeout", "corrupt"]);
 
-/** Given a call's failures so far, returns true to report the last one to the caller, or false to try another node. */
+/** Whether to report the last of a call's `failures` to the caller, instead of trying another node. */
 function isAnswer(failures: readonly ClientFailure[]): boolean {
   const { code } = failures.at(-1)!;
   if (code === "stopping") return false; // other nodes may serve the call

@@ -28,11 +28,11 @@ export interface ConnectOptions {
   readonly zone?: string;
   /** The cluster's secret, if it has one. While the secret is being changed, give both the old and the new one. */
   readonly secrets?: readonly string[];
-  /** The name of a user, for a client that does not know the secret: see `denamo user add`. */
+  /** The user name, for a client that logs in without the cluster's secret. `denamo user add` creates users. */
   readonly user?: string;
   /** The password of the user. */
   readonly password?: string;
-  /** The certificate by which the client recognizes the nodes. `denamo user add` writes it to the user's file. */
+  /** The CA certificate with which the client verifies the nodes. `denamo user add` writes it to the user's file. */
   readonly authority?: string;
   /** Time, random numbers and sockets. Default: the real ones. */
   readonly environment?: ClientEnvironment;
@@ -112,7 +112,7 @@ export interface RangeOptions extends CallOptions {
   readonly to?: Bytes;
   /** Only items whose names begin with these bytes. Default: all items. */
   readonly prefix?: Bytes;
-  /** The largest number of items to return. Default: no limit. */
+  /** The maximum number of items to return. Default: no limit. */
   readonly limit?: number;
 }
 

@@ -119,7 +119,7 @@ export class Requests {
     });
   }
 
-  /** Read a page of the cluster's keys, or of one key's items (named values). Prefers a node that owns `key`. */
+  /** Read one page of a listing of keys, or of a key's items (such as hash fields). Prefers a node that owns `key`. */
   list<T extends Listed | ListedItems>(
     kind: "keys" | "items",
     request: ListRequest | ItemsRequest,

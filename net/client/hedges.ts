@@ -10,7 +10,7 @@
  * longer.
  */
 
-/** A read that takes less time than this never counts as slow. */
+/** The minimum time after which a read counts as slow and may also be sent to a second node. */
 const LEAST_MS = 15;
 /** At most `PERCENT` percent of all calls are also sent to a second node, and at most `BURST` calls in a burst. */
 const PERCENT = 5;

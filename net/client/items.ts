@@ -17,7 +17,7 @@ import { GetResult, type Written, written } from "./found.ts";
 import type { GetSuccess, PutSuccess } from "../../actors/coordinator/coordinator_protocol.ts";
 import type { WriteOptions } from "./client_requests.ts";
 
-/** The methods that this file needs from the class in `verbs.ts`. Naming that class would put it in the public API. */
+/** The methods that `Items` calls on the class in `verbs.ts`. This interface keeps that class out of the public API. */
 interface Verbs {
   get(key: Uint8Array, options: GetOptions): Promise<Outcome<GetSuccess>>;
   write(key: Uint8Array, value: Uint8Array | null, options: WriteOptions): Promise<Outcome<PutSuccess>>;

@@ -14,12 +14,12 @@ const GIVE_UP_MS = 3_000;
 
 /** After this many slow or failed calls in a row, the client avoids a node for a while. */
 const MOST_FAULTS = 3;
-/** How long the client avoids a node after `MOST_FAULTS` faults. Each further fault doubles the time. */
+/** How long the client avoids a node after `MOST_FAULTS` slow or failed calls. Each further one doubles the time. */
 const REST_MIN_MS = 1_000;
 const REST_MAX_MS = 30_000;
 /**
- * If a node needs at least this long to refuse a call, the client avoids the node for ten times that delay, but at most
- * for `REST_MAX_MS`.
+ * If a node takes at least this long to refuse a call, the client avoids the node for a while. The pause is ten times
+ * as long as the refusal took, up to `REST_MAX_MS`.
  */
 const LATE_MS = 500;
 
@@ -27,7 +27,7 @@ const LATE_MS = 500;
 export const FITNESS = {
   /** No problem with the node is known. */
   fit: 0,
-  /** The node works, but it is outside the client's zone. If that zone has no members, no node counts as `far`. */
+  /** The node works, but is outside the client's zone. Not used if the client's zone has no members. */
   far: 1,
   /** The client avoids the node for a while, because it was too slow or failed to serve recent calls. */
   resting: 2,
@@ -119,7 +119,7 @@ export class Link {
     if (this.#quietBeats * BEAT_MS >= GIVE_UP_MS) this.channel.close(`silent for ${GIVE_UP_MS} ms`);
   }
 
-  /** Record that the node was too slow or failed to serve a call. `afterMs`: how long it took to refuse the call. */
+  /** Record that the node was too slow or failed to serve a call. `afterMs` is the time that it took to refuse. */
   onFault(nowMs: number, afterMs: number): void {
     const often = ++this.#faults < MOST_FAULTS ? 0 : REST_MIN_MS * 2 ** (this.#faults - MOST_FAULTS);
     const late = afterMs < LATE_MS ? 0 : 10 * afterMs;

@@ -19,9 +19,9 @@ import { ABOUT } from "../wire/messages/handshake_messages.ts";
 import type { Place } from "../../actors/gossiper/facts.ts";
 import { readMessage } from "../wire/messages/message.ts";
 
-/** The most nodes to which a client is connected at the same time, unless it needs more to reach owners of keys. */
+/** The maximum number of connections of a client, not counting those that it opens to reach a key's owners. */
 const MOST_LINKS = 3;
-/** A client with this many connections opens no further ones to owners of keys. */
+/** A client with this many connections opens no additional connection to reach the owner of a key. */
 const MOST_LINKS_WITH_OWNERS = 32;
 /** How long the client waits for a node to answer before it also tries to connect to the next node. */
 const HEAD_START_MS = 100;
@@ -41,9 +41,9 @@ export class Links {
   readonly #trying = new Map<string, Channel | null>();
   /** Other addresses of nodes to which the client is already connected. The client does not try these addresses. */
   readonly #aliases = new Set<string>();
-  /** The owners of the last key that was sent to a non-owner. The client next tries to connect to one of them. */
+  /** The owners of the last key for which the client had to ask a non-owner. The client will try to connect to one. */
   missedOwners: readonly string[] = [];
-  /** The client uses only nodes of this cluster. Null until a connected node can serve requests. */
+  /** The id of the cluster whose nodes the client accepts. Null until a connected node can serve requests. */
   #clusterId: string | null = null;
   /** Whether the client is looking for more nodes. */
   isSearching = false;
@@ -52,7 +52,7 @@ export class Links {
   #fruitless = 0;
   /** A random factor for the pause between searches, so that not all clients search at the same moment. */
   #haste = 1;
-  /** Why the last search found no node; null if it found one. */
+  /** Why the client's last attempt to connect reached no node; null if it reached one. */
   #whyNone: string | null = null;
   isClosed = false;
 
@@ -145,7 +145,7 @@ export class Links {
   #isWantedOwner(address: string): boolean {
     const owners = this.missedOwners;
     if (!owners.includes(address) || this.isFar(address)) return false;
-    // A small cluster needs no additional connection, because any `MOST_LINKS` members include an owner of the key.
+    // In a small cluster, the client's `MOST_LINKS` regular connections always include an owner of the key.
     if (this.#members.length - owners.length < MOST_LINKS || this.#isShort("all")) return false;
     return this.open.length + this.#trying.size < MOST_LINKS_WITH_OWNERS &&
       !this.open.some((link) =>
@@ -211,7 +211,7 @@ export class Links {
     }
   }
 
-  /** Start to use a new connection. Beyond `MOST_LINKS` connections, retire the worst one, unless `isAdditional`. */
+  /** Use a new connection. Unless it `isAdditional`, retire the worst connection if there are over `MOST_LINKS`. */
   #adopt(link: Link, isAdditional: boolean): void {
     const { address, node, channel } = link;
     const { random } = this.settings.environment;
@@ -222,8 +222,8 @@ export class Links {
       channel.close(problem);
       throw new NetworkError("failed", problem);
     }
-    // Many clients may be configured with the same first address. To spread them over the cluster, a client keeps its
-    // first connection only with the probability `MOST_LINKS` / number of candidate nodes.
+    // Many clients may be configured with the same first address. To spread clients over the cluster, mark the first
+    // connection as temporary at random, so that a connection to another node replaces it.
     const equals = this.#near.has(node.address) ? this.#near.size : this.#known.length;
     link.isTemporary = this.open.length === 0 && random.next() * equals >= MOST_LINKS;
     this.open.push(link);

@@ -23,7 +23,7 @@ export interface Call<T extends { readonly ok: true }> {
   /** The key of the request; null if it has none. The client prefers to send the request to a replica of this key. */
   readonly key: Uint8Array | null;
   readonly kind: CallKind;
-  /** Send the call. Returns false if it is too large or the channel is closed. `again` marks a possible duplicate. */
+  /** Send the call; false if it is too large or the channel is closed. Set `again` if a node may have executed it. */
   send(channel: Channel, header: Header, again: boolean): boolean;
   read(frame: Frame): T | ClientFailure;
 }
@@ -46,7 +46,7 @@ export class Pending {
   inDoubt = false;
   /** Whether a connection broke before its node answered this call. */
   isLoose = false;
-  /** The failure of a `set` call. The caller gets it only at the deadline, as a node may still execute the write. */
+  /** A failure of a `set` call that is held back until the deadline, because a node may still execute the write. */
   failure: ClientFailure | null = null;
 
   constructor(

@@ -18,7 +18,7 @@ interface Line {
 export class Turns {
   readonly #lines = new Map<string, Line>();
 
-  /** Returns null if the call may begin now. Otherwise queues `begin`, and returns a function that cancels the wait. */
+  /** Returns null if a call on `key` may begin now. Otherwise calls `begin` later, and returns a cancel function. */
   ask(key: string, kind: TurnKind, begin: () => void): (() => void) | null {
     let line = this.#lines.get(key);
     if (line === undefined) this.#lines.set(key, line = { readers: 0, isWriting: false, waiting: new Set() });

@@ -35,7 +35,7 @@ export type Merge = (values: readonly Uint8Array[], found: GetResult) => Bytes |
 /** A request for one page of a listing, without the fields that `#list` adds. */
 type Page<T> = Omit<T, "most" | "timeoutMs">;
 
-/** Requests are retried after these errors. `timeout` is included because a node may report it before the deadline. */
+/** The error codes after which a request is retried, as long as the call's own deadline has not passed. */
 const PASSING: ReadonlySet<ClientErrorCode> = new Set(["overloaded", "ring-changing", "timeout"]);
 /** An update is also retried after `too-many-siblings`: the retry reads the key again and replaces all siblings. */
 const PASSING_FOR_UPDATE: ReadonlySet<ClientErrorCode> = new Set([...PASSING, "too-many-siblings"]);
@@ -84,7 +84,7 @@ export class Verbs {
     });
   }
 
-  /** Add a number to a key. The call is repeated only if the failed attempt has certainly changed nothing. */
+  /** Add a number to a key's value. The call is retried only if the failed attempt has certainly changed nothing. */
   increment(key: Uint8Array, amount: Uint8Array, options: CallOptions): Promise<Outcome<GetSuccess>> {
     const body = this.requests.bodyOf(key, amount, {});
     const passing = new Set(PASSING);
@@ -149,7 +149,7 @@ export class Verbs {
     };
   }
 
-  /** Returns `options` with the time that is left until `deadline` as the timeout. */
+  /** Returns a copy of `options` whose timeout is the time left until `deadline`. */
   #until<T extends CallOptions>(deadline: number, options: T): T {
     return { ...options, timeoutMs: Math.max(1, deadline - this.environment.clock.now()) };
   }

@@ -141,7 +141,7 @@ export class Cluster implements AsyncDisposable {
     return this.#nemesis?.log ?? [];
   }
 
-  /** How often nodes were restarted because of {@link ClusterOptions.faults}. */
+  /** The number of node restarts that {@link ClusterOptions.faults} have caused. */
   get restarts(): number {
     return this.#nemesis?.restarts ?? 0;
   }
@@ -335,7 +335,7 @@ export class Cluster implements AsyncDisposable {
       async (index) => mustStart(await this.#nemesis?.restart(index, HEAL_LIMIT_MS)),
     );
     mustStart(await this.#nemesis?.heal(HEAL_LIMIT_MS, async () => void await recovery.restartPoisoned()));
-    // Wait until the nodes notice which connections the faults have broken. That takes `peerMuteMs` of silence.
+    // Wait until the nodes notice broken connections. A node does so after `peerMuteMs` without data from its peer.
     if (this.simulation !== null) await this.sleep(LIMITS.peerMuteMs);
     await recovery.untilServing(HEAL_LIMIT_MS);
   }

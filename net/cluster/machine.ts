@@ -34,7 +34,7 @@ export class Machine {
   #isLost = false;
   /** A snapshot of the disk, taken when this member was first killed. The fault `restore` resets the disk to it. */
   #backup: DiskSnapshot | null = null;
-  /** A backup of the node's journal (its identity and ring), to repair damage. Null until the node is a member. */
+  /** A backup of the node's journal (its identity and ring), used if the journal is damaged. Null before joining. */
   #journal: DiskSnapshot | null = null;
 
   /** @param store the directory of the node's store, on the disk of the machine */
@@ -81,7 +81,7 @@ export class Machine {
     }
   }
 
-  /** Kill the node's process, unless the node was started again after its start with the number `starts`. */
+  /** Kill the process that the node's start number `starts` created. Does nothing if the node has restarted since. */
   #endProcess(starts: number): void {
     if (this.#starts === starts) this.cluster.simulation!.killNode(this.name);
   }

@@ -153,7 +153,7 @@ export class Nemesis {
       ? this.nodes.filter((node) => node.shouldRun)
       : fault.nodes.flatMap((index) => this.nodes[index] ?? []);
     if (nodes.length === 0 && on !== "all") return;
-    // Destroy data only on nodes that have joined. The data of any other node has no replica from which to repair it.
+    // Destroy data only on cluster members. A node outside the cluster has no replicas from which to recover.
     if (loses && !losersOf({ kind, nodes }).every((node) => node.isMember)) return;
     if (kind === "ring" && this.nodes.length < 4) return; // in a ring of up to 3 nodes, there is no link to cut
     this.#say(nodes, describeFault(fault), fault);
@@ -194,7 +194,7 @@ export class Nemesis {
   }
 
   #stop(node: Machine): void {
-    // The shutdown may take longer than the fault lasts. So start the node as soon as it has stopped.
+    // A slow shutdown may end after the fault has ended. In that case, restart the node as soon as it has stopped.
     void node.stop().then((hasStopped) => hasStopped && !this.isOver && this.#start(node));
   }
 
@@ -249,8 +249,8 @@ export class Nemesis {
     if (kind === "replace" && heir) {
       return await this.#join(heir, () =>
         replace().catch(async (error) => {
-          // Another membership change may block this replacement, so cancel that change. Do not cancel it after
-          // `heal()`: then it is the removal of a lost node, which must finish (seed 1760006807).
+          // Cancel any other membership change that blocks this replacement. After `heal()`, cancel nothing: `heal()`
+          // removes lost nodes, and these removals must finish (seed 1760006807).
           if (!this.isOver) await this.#cancelOther(error);
           throw error;
         }));

@@ -4,7 +4,7 @@ import type { Machine } from "./machine.ts";
 /** Nodes in these states serve requests. In a cluster with fewer than N members, each node is `under-replicated`. */
 const SERVES: ReadonlySet<string> = new Set(["serving", "under-replicated"]);
 const POLL_MS = 250;
-/** How long to let nodes find a member whose address has changed. Then nodes that still do not serve are restarted. */
+/** How long nodes may search for a member with a new address before the nodes that do not serve are restarted. */
 const SEARCH_MS = 15_000;
 
 /** After faults, waits until all members serve again, and restarts those that cannot recover by themselves. */
@@ -48,7 +48,7 @@ export class Recovery {
     return states;
   }
 
-  /** `late` lists the nodes that do not serve yet. Returns whether all of them are joining and are not members yet. */
+  /** Whether all nodes in `late`, which do not serve yet, are still trying to join the cluster. */
   async #areStrangers(late: readonly (readonly [index: number, state: string])[]): Promise<boolean> {
     const serving = this.machines.findIndex(({ node }, index) =>
       node && late.every(([other]) => other !== index)

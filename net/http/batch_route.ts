@@ -22,7 +22,7 @@ import { answerOf, jsonOf, MOST_OPERATIONS } from "./openapi.ts";
 
 /** How many keys one batch reads or writes at the same time. */
 const AT_ONCE = 16;
-/** The most bytes of values in one answer. Reads beyond this limit fail with the code `too-large`. */
+/** The maximum total size of the values in one answer. Reads beyond this limit fail with the code `too-large`. */
 const ANSWER_BYTES = 4 * LIMITS.valueBytes;
 
 const shownText = optional(text(JSON_BYTES));

@@ -61,7 +61,7 @@ export class Watcher {
   }
 }
 
-/** The event stream for dashboards. When a dashboard opens, it calls `look` to collect the cluster's status at once. */
+/** The route that streams events to dashboards. It calls `look` when a dashboard opens, to refresh the status. */
 export function overviewRoute(watcher: Watcher, look: () => void): Route {
   return route("GET /v1/overview", {
     summary: "Follow the whole cluster",

@@ -14,7 +14,7 @@ export interface HttpRequest {
   readonly remote: string;
   readonly isLocal: boolean;
   readonly isEncrypted: boolean;
-  /** Whether the client has shown a certificate that `http.authority` has signed. */
+  /** Whether the client has shown a TLS certificate signed by the authority in the setting `http.authority`. */
   readonly isCertified: boolean;
   /** Read the whole body. Rejects if it has more than `mostBytes` bytes. `name` describes the body in that error. */
   body(name: string, mostBytes: number): Promise<Uint8Array>;

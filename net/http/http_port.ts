@@ -34,7 +34,7 @@ const IDLE_MS = 60_000;
 const SILENT_MS = 90_000;
 /** How often `node:http` looks for requests that take too long. */
 const LOOK_MS = 1_000;
-/** The most bytes of a request's headers. It is high because a header may carry a key's long version vector. */
+/** The maximum size of a request's headers. It is large because a header may carry a long version vector. */
 const HEADERS_BYTES = 128 * 1024;
 /** The maximum number of open connections. At this limit, the server closes an idle connection for each new one. */
 const MOST_CONNECTIONS = 1_024;
@@ -42,7 +42,7 @@ const MOST_CONNECTIONS = 1_024;
 const MOST_WAITING = 32;
 /** The memory limit for all request and response bodies in progress. Requests that would exceed it are refused. */
 const MOST_BYTES = 256 * 1024 * 1024;
-/** An answer up to this size is always sent, so that monitoring works even while large answers take all the memory. */
+/** Answers up to this size are exempt from the memory limit, so that monitoring works under heavy load. */
 const SMALL_BYTES = 64 * 1024;
 /** If a client leaves more than this many bytes of an event stream unread, its connection is closed. */
 const UNREAD_BYTES = 1024 * 1024;
@@ -93,7 +93,7 @@ export class HttpPort {
     server.timeout = SILENT_MS;
     // The request has the header `Expect: 100-continue`: the client sends the body only after the node has agreed.
     server.on("checkContinue", (request, response) => this.#onRequest(request, response, true));
-    // Other values of the header `Expect` are ignored.
+    // Handle a request with any `Expect` header other than `100-continue` as if it had no such header.
     server.on("checkExpectation", (request, response) => this.#onRequest(request, response, false));
     server.on("clientError", (error, socket) => this.#onBadRequest(error, socket as Socket));
   }
@@ -249,7 +249,7 @@ export class HttpPort {
   #onBadRequest({ code, message }: Error & { readonly code?: string }, socket: Socket): void {
     const waiting = this.#connections.get(socket)?.waiting ?? new Set();
     const [first] = waiting;
-    // If an earlier request is unanswered, just close. The client would take our error as the answer to that request.
+    // If an earlier request is unanswered, close without an error: the client would mistake it for that answer.
     const isEarlier = waiting.size > 1 || first !== undefined && (first.req.complete || first.headersSent);
     if (isEarlier || !socket.writable) return void socket.destroy();
     const isLate = code === "ERR_HTTP_REQUEST_TIMEOUT";

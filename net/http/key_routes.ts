@@ -138,7 +138,7 @@ export function keyRoutes(
         },
       },
       async answer({ request, user, item, query }) {
-        // Pass no options if the query is empty. Concurrent reads of the key can then share one result, to save memory.
+        // Pass no options if the query is empty: only reads without options are combined with concurrent reads.
         const trace = traceOf(request.headers);
         const terms = Object.keys(query).length === 0 ? trace : { ...termsOf(query), ...trace };
         const found = await requests.get(user, storedKeyOf(keyOf(item)), terms);
@@ -213,7 +213,7 @@ async function write(
   return { status: 204, headers: { ...versionHeaders(outcome.context), ...tag } };
 }
 
-/** Returns the content type to store. `application/octet-stream` says nothing about a value, so it is not stored. */
+/** Returns the content type to store with a value. The default type, `application/octet-stream`, is not stored. */
 export function contentTypeOf(text: string = BINARY): Pick<PutTerms, "contentType"> {
   if (text === BINARY) return {};
   if (isContentType(text)) return { contentType: text };
@@ -264,7 +264,7 @@ function shown(found: GetSuccess, request: HttpRequest["headers"], newBoundary: 
   };
 }
 
-/** Whether a client wants a JSON object with the value, its context and its times, and not only the value's bytes. */
+/** Whether the client asks for JSON with the value, its causal context and its timestamps, instead of the raw value. */
 function wantsJson(accept: string | undefined, contentType: string): boolean {
   const type = contentType.split(";")[0]!.trim().toLowerCase();
   if (!accepts(accept, JSON_TYPE) || accepts(accept, BINARY)) return false;

@@ -23,7 +23,7 @@ const COMMIT = {
   ),
 };
 
-/** Describes one kind of membership change. In its query, `node` names a member, and `address` names a joining node. */
+/** One kind of membership change. The query parameter `node` names a member, and `address` names a joining node. */
 interface Change<P extends Parameters> {
   readonly kind: PreviewRequest["kind"];
   readonly summary: string;

@@ -21,7 +21,7 @@ function labelled(label: string, values: Iterable<readonly [string, number]>): r
 
 const seconds = (ms: number | null) => ms === null ? null : ms / 1000;
 
-/** Returns the metrics that only the HTTP port knows. `delays`: how late the node's timers have run. */
+/** Returns the metrics that only the HTTP server has. `delays` records how late the node's timers have fired. */
 export function portMetrics(requests: RequestFigures, delays: Histogram): Metrics {
   const outcomes = (operation: string, counts: Readonly<Record<string, number>>) =>
     labelled(`operation="${operation}",outcome`, Object.entries(counts));

@@ -1,4 +1,4 @@
-/** The HTTP routes that read or change the state of a node. They use the class `Operators` to ask that node. */
+/** The HTTP routes that read or change the state of a node. */
 
 import type { User } from "../../actors/access/users.ts";
 import type { MemberState, OperatorProtocol } from "../../actors/operator/operator_protocol.ts";
@@ -29,7 +29,7 @@ type Answered<K extends AskKind<OperatorProtocol>> = Exclude<
 
 /** Sends administrative requests to any member, so that the dashboard of one node can show the whole cluster. */
 export class Operators {
-  /** @param isCurrent returns false if a user was changed or removed after logging in */
+  /** @param isCurrent a function that returns false if a user's account was changed or removed since the login */
   constructor(
     readonly context: Pick<ActorContext<Protocol>, "log" | "ref" | "environment">,
     readonly isCurrent: (user: User) => boolean,
@@ -65,7 +65,7 @@ export class Operators {
   }
 }
 
-/** How long the diagnostic request `explain` waits for a key's replicas. Must be below its timeout, `QUESTION_MS`. */
+/** How long the diagnostic request `explain` waits for a key's replicas. Must be less than `QUESTION_MS`. */
 const EXPLAIN_MS = LIMITS.defaultDeadlineMs / 2;
 
 export const MEMBER = text(
@@ -155,7 +155,7 @@ export function nodeRoutes(operators: Operators): readonly Route[] {
   ];
 }
 
-/** The most bytes of a body with JSON. This is enough for the largest value, encoded as base64. */
+/** The maximum size of a JSON body. It is enough for the largest value, encoded as base64. */
 export const JSON_BYTES = 2 * LIMITS.valueBytes;
 
 /** The maximum number of commas and opening brackets in a JSON body. It bounds the parsing time. */

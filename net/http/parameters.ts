@@ -70,7 +70,7 @@ export function required<T>(parameter: Parameter<T>): Parameter<T> & { readonly 
   return { ...parameter, isRequired: true };
 }
 
-/** Read a query, in which `+` stands for a space. @throws {HttpError} that names the parameter that is not valid */
+/** Parse the query string of a URL, in which `+` stands for a space. @throws {HttpError} if a parameter is not valid */
 export function readQuery<P extends Parameters>(query: string, known: P): ValuesOf<P> {
   const values: Record<string, unknown> = {};
   for (const part of query === "" ? [] : query.split("&")) {

@@ -15,12 +15,12 @@ export interface Call<P extends Parameters> {
   readonly query: ValuesOf<P>;
 }
 
-/** Describes an answer or a body, for the OpenAPI document. */
+/** Describes an HTTP response or a request body, for the OpenAPI document. */
 export interface Content {
   readonly description: string;
-  /** Each content type with the schema of the body. Absent if there is no body. */
+  /** Maps each content type to the schema of the body. Absent if there is no body. */
   readonly content?: Readonly<Record<string, Schema>>;
-  /** Each header of an answer with its description. */
+  /** Maps the name of each response header to its description. */
   readonly headers?: Readonly<Record<string, string>>;
 }
 

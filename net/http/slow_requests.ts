@@ -10,11 +10,11 @@ import { json } from "./http_message.ts";
 import { type Route, route } from "./route.ts";
 import { answerOf } from "./openapi.ts";
 
-/** How many requests are remembered, and for how long. */
+/** How many of the slowest requests are remembered, and for how long. */
 const MOST = 10, MEMORY_MS = 600_000;
-/** How long requests are traced after somebody has asked for the slowest requests. */
+/** How long tracing stays switched on after somebody has asked for the slowest requests. */
 const WANTED_MS = 30_000;
-/** How many requests to trace per second. With more, nodes would discard old spans before this node fetches them. */
+/** How many requests to trace per second. At a higher rate, nodes would drop spans before this node fetches them. */
 const PER_SECOND = 10;
 /** How long to wait after a request has ended before fetching its spans, so that slow replicas have recorded theirs. */
 const LATE_MS = 200;

@@ -15,7 +15,7 @@ export const JAEGER = "http://localhost:4318/v1/traces";
 
 /** How long the exporter collects spans before it sends them together, in one request. */
 const PERIOD_MS = 1_000;
-/** The most spans that may wait to be sent. Further spans are dropped. */
+/** The maximum number of spans that wait to be sent. Further spans are dropped. */
 const MOST_WAITING = 10_000;
 /** The time limits for sending spans, and for sending the last spans when the node stops. */
 const TIMEOUT_MS = 5_000, LAST_TIMEOUT_MS = 1_000;
@@ -24,7 +24,7 @@ export interface TraceExportOptions {
   /** The collector's address: `http://HOST[:PORT]/PATH`. */
   readonly endpoint: string;
   readonly tracer: Tracer;
-  /** An unencrypted network. The trace collector lacks the cluster's secret, which encrypted connections need. */
+  /** The network to the trace collector. It is unencrypted, because the collector lacks the cluster's secret. */
   readonly network: Network;
   readonly clock: Clock;
   readonly log: Log;
@@ -128,7 +128,7 @@ async function readLine(connection: Connection): Promise<string> {
 
 /** Kinds of spans in OTLP: a step within a process, and the handling of a request from outside. */
 const INTERNAL = 1, SERVER = 2;
-/** The names of spans that handle another node's request. Spans for client requests have the attribute `origin`. */
+/** The names of the spans in which a node handles another node's request. They are exported with the kind `SERVER`. */
 const REQUESTS: ReadonlySet<string> = new Set(["read the replica", "write the replica"]);
 /** The OTLP status code of a span whose step failed. */
 const ERROR = 2;

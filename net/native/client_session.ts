@@ -155,7 +155,7 @@ export class ClientSession {
     if (result !== "sent") this.owner.tickets.refuse(ticket, result);
   }
 
-  /** Send an increment to the actor `lead`, so that one node makes all increments of a key, one after the other. */
+  /** Send an increment to the actor `lead`, which routes all increments of a key to one node to run them in order. */
   #onIncrement(number: number, deadline: number, { key, value }: PutBody, trace: Traced["trace"]): void {
     const { clock } = this.context.environment;
     const timeoutMs = deadline - clock.now();

@@ -116,7 +116,7 @@ export class Connections {
     return true;
   }
 
-  /** Close the client that has been idle for the longest time. Returns false if no client is idle. */
+  /** Close the connection of the client that has been idle longest. Returns false if no client is idle. */
   #closeIdlest(): boolean {
     let idleSince = this.context.environment.clock.now() - IDLE_CLIENT_MS;
     let idlest: Channel | null = null;
@@ -170,7 +170,7 @@ export class Connections {
       const { channel, facts, isParting } = peer;
       if (now - channel.lastReadAt > LIMITS.peerSilentMs) channel.close("silent");
       const refused = validatePeer(facts, this.options.facts);
-      // If the peer was removed from the cluster, keep it connected until the next check, so that its requests can end.
+      // A peer that was removed from the cluster stays connected for one more check, so that its requests can finish.
       peer.isParting = refused?.code === "removed";
       if (refused && (isParting || !peer.isParting)) channel.close(refused.message);
     }
@@ -238,9 +238,8 @@ export class Connections {
       if (!facts) return verdict;
       if (verdict.code === "duplicate-id") this.options.onDuplicate(facts.nodeId, facts.address);
       if (verdict.code === "cluster-id") this.options.onOtherCluster?.(facts.address);
-      // `forgotten-life` means that the peer has no record of one of its own earlier starts, which this node saw.
-      // Usually the peer runs on an old copy of its data directory. But if another process with the same node id is
-      // connected now, refuse the peer as a duplicate node instead.
+      // `forgotten-life` means that the peer does not remember one of its earlier starts. Usually it runs on an old
+      // copy of its data directory. If a process with the same node id is connected, report a duplicate node instead.
       return verdict.code === "forgotten-life" ? this.#refuseDuplicate(facts) ?? verdict : verdict;
     }
     if (this.isDraining) return { code: "draining", message: "this node is stopping" };

@@ -48,7 +48,7 @@ export function listener(options: ListenerOptions): ActorSpec<ListenerProtocol> 
   };
 }
 
-/** Operating systems use the ports from this number on for outgoing connections, so such a port may be in use. */
+/** From this port number on, the operating system may have taken a port for an outgoing connection. */
 const FIRST_OUTGOING_PORT = 32768;
 const IN_USE = "the port is in use, perhaps by a node that already runs";
 const OUTGOING =

@@ -27,7 +27,7 @@ export type ListenerProtocol = PortProtocol & {
 
 /** Functions that make the listener's decisions. A test can replace one with a faulty version to simulate a bug. */
 export const LISTENER_CORE = {
-  /** Creates an estimator of the times at which the requests on one connection were sent. */
+  /** Creates an object that estimates when each request on one connection was sent. */
   sendTimes: (): SendTimes => new ListeningEnd(),
 };
 
@@ -63,7 +63,7 @@ export interface ListenerOptions {
   readonly onAbandoned?: () => void;
   /** Returns this node's state and the list of members, for clients. */
   readonly about: () => About;
-  /** At each start, the listener passes this callback a function that tells how long ago a peer last sent anything. */
+  /** Called when the listener starts, with a function that returns how long a peer has been silent. */
   readonly setHearing?: (silentMs: (node: NodeId) => number) => void;
   /** Functions of the listener that tests can replace with faulty versions. Default: {@link LISTENER_CORE}. */
   readonly core?: typeof LISTENER_CORE;

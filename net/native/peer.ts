@@ -25,11 +25,11 @@ export type PeerEvent = "connected" | "lost" | "refused";
 /** This node's identity and settings for handshakes, and callbacks for handshakes and connection events. */
 export interface PeerOptions {
   readonly facts: NodeFacts;
-  /** Called with the facts that a peer sends in its handshake, even if this node expected a different member. */
+  /** Called with a peer's description of itself from the handshake, even if the peer is not the expected member. */
   readonly onIntroduced?: (facts: Facts) => void;
   /**
-   * Called when a connection opens, breaks or is refused. `forgotten` is set if the peer refused this node because this
-   * node's data directory has no record of an earlier start that the peer saw.
+   * Called when a connection opens, breaks or is refused. If the peer refused this node for running on an old copy of
+   * its data directory, `forgotten` is the process start that the peer remembers and the directory lacks.
    */
   readonly onPeer: (node: NodeId, event: PeerEvent, code?: string, forgotten?: ProcessStart | null) => void;
 }
@@ -52,7 +52,7 @@ export class Peer {
   #complaint = "";
   #wasRefused = false;
   #closed = false;
-  /** Whether an incoming connection from the member arrived during this node's own attempt to connect to the member. */
+  /** Whether the member connected to this node while this node was still connecting to the member. */
   #wasHeard = false;
 
   constructor(
@@ -157,7 +157,7 @@ export class Peer {
       if (channel.closed !== null) throw new NetworkError("closed", channel.closed);
       this.#onConnected(channel);
       log.info("connected to peer", { peer: node, address });
-      // This node opened the connection, so the member sends nothing on it but answers to pings.
+      // The member sends only pongs here: it sends its messages on the connection that it has opened itself.
       const reason = await channel.run((frame) => readMessage(PONG, frame));
       this.#channel = null;
       if (!this.#closed) log.info("connection to peer lost", { peer: node, address, reason });

@@ -10,7 +10,7 @@ import { partitionOf } from "../../actors/ring_manager/ring.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import type { Body, Envelope } from "../../actors/runtime/messages.ts";
 
-/** Returns what is wrong with a message, for people; null if nothing is. `partitions` is the cluster's Q. */
+/** Returns a description of what is wrong with a peer's message, or null. `partitions` is the partition count. */
 export function faultOf({ to: { actor }, kind, body }: Envelope, partitions: number): string | null {
   if (actor === "coordinator") return kind === "put" ? faultOfPut(body as PutRequest) : null;
   if (actor !== "replica_store" && actor !== "hint_store") return null;
@@ -26,7 +26,7 @@ export function faultOf({ to: { actor }, kind, body }: Envelope, partitions: num
 const MISPLACED = "a key is not valid, or does not belong to the partition";
 
 function faultOfPut({ forwarded, key, value, crc32c, adds }: PutRequest): string | null {
-  // A peer's write must be marked as forwarded. Otherwise the coordinator would not verify its checksum.
+  // The coordinator verifies the checksum only of forwarded writes, so every write from a peer must have that mark.
   if (!forwarded) return "a write is not marked as forwarded";
   if (!isKey(key)) return "a key is empty or too long";
   return value === null && (adds || crc32c !== 0) ? "a delete is an increment or has a checksum" : null;

@@ -76,8 +76,8 @@ export class PeerSession {
   }
 
   /**
-   * If an actor did not accept a request, send a failure back. Otherwise the coordinator that sent the request would
-   * wait until the deadline. If a request was sent with `ask`, the actor system sends the failure itself.
+   * If an actor did not accept a peer's request, send the peer a failure, so that its coordinator does not wait until
+   * the deadline.
    */
   #bounce({ to, kind, body }: Envelope, result: TellResult): void {
     const code = result === "overloaded" ? "overloaded" : "unavailable";

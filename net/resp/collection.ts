@@ -177,7 +177,7 @@ export class Collection {
     return { items, next: listed.next };
   }
 
-  /** @throws {ReplyError} if the collection does not exist, and the key has a value of another type */
+  /** Throws a {@link ReplyError} if the key holds only data of another Redis type. */
   async checkType(): Promise<void> {
     await this.#findExpiry();
   }
@@ -213,7 +213,7 @@ export class Collection {
 
 interface ItemPage {
   readonly items: readonly Item[];
-  /** The name from which to continue; null if there are no more items. */
+  /** The name of the item with which the next page begins; null if there are no more items. */
   readonly next: Uint8Array | null;
 }
 

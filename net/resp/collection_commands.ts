@@ -26,7 +26,7 @@ export interface CollectionCommand extends Pick<Command, "arity" | "isWrite" | "
   run(collection: Collection, parameters: Arguments, client: Session): Reply | Promise<Reply>;
 }
 
-/** A connection uses at most {@link MOST_KEYS} keys at once. Reading a whole collection counts as this many keys. */
+/** How many keys a read of a whole collection counts as, towards a connection's limit of {@link MOST_KEYS} keys. */
 const ALL_ITEMS = MOST_KEYS / 4;
 /** The maximum number of results of a command such as SRANDMEMBER with a negative count, which allows duplicates. */
 const MOST_RANDOM = 1_000_000;
@@ -44,7 +44,7 @@ export function commandsFor(type: CollectionType, commands: Record<string, Colle
   );
 }
 
-/** Run a task for each entry, side by side. Tasks for entries with the same name run one after the other. */
+/** Run a task for each entry, concurrently. Tasks for entries with the same name run one after the other. */
 export function each<T, R>(
   entries: readonly T[],
   nameOf: (entry: T) => Uint8Array,
@@ -156,8 +156,7 @@ export function shuffled(items: readonly Item[], { server: { environment: { rand
 
 /**
  * Delete up to `count` of the given items in order, and return the deleted items. Items that another client has deleted
- * first are skipped. If a node fails after some deletions, returns the items deleted so far instead of an error,
- * because those items would otherwise be lost.
+ * first are skipped. If an error occurs after some deletions, returns the items deleted so far instead of throwing.
  */
 export async function taken<T extends Item>(
   collection: Collection,

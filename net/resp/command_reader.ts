@@ -23,7 +23,7 @@ export class ProtocolError extends Error {
 const SMALLEST_BUFFER_BYTES = 4 * 1024;
 const LARGEST_BUFFER_BYTES = 64 * 1024;
 const INLINE_BYTES = 64 * 1024;
-/** The most bytes of a line that holds only a length, such as `$3`. A valid length needs much less. */
+/** The maximum size of a line that holds only a length, such as `$3`. A valid line is much shorter. */
 const LENGTH_LINE_BYTES = 32;
 /** Before a client has logged in, these limits apply to the number and the size of its arguments, as in Redis. */
 const STRANGER_ARGUMENTS = 10;

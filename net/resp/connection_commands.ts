@@ -118,7 +118,7 @@ const CLIENT: Commands = {
   }),
   info: keyless(2, "Describes the connection.", (client) => bulk(`${lineOf(client)}\n`)),
   list: keyless(-2, "Describes all connections of this node.", ({ server, user }) => {
-    // The list has the names and addresses of other users, which only administrators may see.
+    // CLIENT LIST shows the names and addresses of other users, which only administrators may see.
     if (user !== null && !mayDo(user, "admin")) {
       throw new ReplyError(`NOPERM user ${user.name} may not list the connections`);
     }
@@ -128,7 +128,7 @@ const CLIENT: Commands = {
   "no-touch": keyless(3, "Does nothing: reads leave no trace.", () => "OK"),
 };
 
-/** The most channels, and the most patterns, to which a connection can subscribe. */
+/** The maximum number of channels, and also of patterns, to which a connection can subscribe. */
 const MOST_SUBSCRIPTIONS = 1_000;
 
 type Kind = keyof Session["subscriptions"];

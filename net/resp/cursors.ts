@@ -13,7 +13,7 @@ import { Recent } from "../../actors/runtime/recent.ts";
 
 /** At least this many of the latest cursors are remembered, and at most twice as many. */
 const REMEMBERED = 4_096;
-/** The random part of a cursor is less than this. The whole cursor stays below 2^53. */
+/** The exclusive upper limit for the random part of a SCAN cursor. It keeps the whole cursor below 2^53. */
 const RANGE = 2 ** 36;
 
 export class Cursors {
@@ -28,7 +28,7 @@ export class Cursors {
     return cursor;
   }
 
-  /** Returns the position for a cursor; null for the beginning. */
+  /** Returns the position in the listing for a SCAN cursor; null if the listing starts at the beginning. */
   placeOf(cursor: number): Place | null {
     const partition = Math.floor(cursor / RANGE) - 1;
     return partition < 0 ? null : this.#places.get(cursor) ?? { partition, after: null };

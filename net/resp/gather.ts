@@ -1,7 +1,7 @@
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import { ReplyError } from "./reply.ts";
 
-/** The most keys that the commands of one connection use at the same time. Each key may have a large value. */
+/** The maximum number of keys that one connection's commands use at the same time. It limits the memory for values. */
 export const MOST_KEYS = 32;
 
 /**

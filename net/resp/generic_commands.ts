@@ -29,7 +29,7 @@ const removeAll = (client: Session, keys: Arguments) => {
 const countAll = (client: Session, keys: Arguments) =>
   countIf(keys, async (key) => await find(client, key) !== null);
 
-/** First writes the new key, then deletes the old one. */
+/** Renames a key in two steps: writes the new key, then deletes the old one. */
 async function rename(client: Session, [from, to]: Arguments, replaces: boolean): Promise<boolean> {
   const isCopied = await copyKey(client, from!, to!, replaces);
   if (isCopied === null) throw new ReplyError("ERR no such key");

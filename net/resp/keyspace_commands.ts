@@ -79,7 +79,7 @@ async function removeAll(client: Session, options: Arguments): Promise<Reply> {
   if (user !== null && user.role !== "admin") {
     throw new ReplyError(`NOPERM user ${user.name} may not delete all keys`);
   }
-  // `removeKey` also deletes collections, but takes much longer. So use it only for keys that have a collection.
+  // Use the slower `removeKey` only for keys that hold a collection, whose items `remove` does not delete.
   const removed = ({ key, itemType }: ListedKey) =>
     itemType === undefined ? remove(client, key) : removeKey(client, key);
   for await (const { keys } of pages(client, EVERY_KEY)) await gather(keys, removed);

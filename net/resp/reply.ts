@@ -27,12 +27,12 @@ export class ReplyError extends Error {
   override readonly name = "ReplyError";
 }
 
-/** A message that is no answer to a command, such as a confirmation of SUBSCRIBE. Version 2 writes it as an array. */
+/** A message that does not answer a command, such as a confirmation of SUBSCRIBE. RESP2 encodes it as an array. */
 export class Push {
   constructor(readonly items: readonly Reply[]) {}
 }
 
-/** A number that may have a fraction. Version 2 writes it as a bulk string. */
+/** A floating-point reply. RESP2 has no such type, and encodes it as a bulk string. */
 export class Double {
   constructor(readonly value: number) {}
 

@@ -21,9 +21,9 @@ export type Keys = readonly [first: number, last: number, step: number];
 export interface Command {
   /** The number of arguments, including the name of the command. As in Redis, -3 means three or more. */
   readonly arity: number;
-  /** Absent if the command has no keys. */
+  /** Which arguments of the command are keys. Absent if the command has no keys. */
   readonly keys?: Keys;
-  /** How many keys the command counts as, towards a connection's limit `MOST_KEYS`. Default: its number of keys. */
+  /** Returns how much of the connection's limit of `MOST_KEYS` keys the command uses. Default: its number of keys. */
   keyCount?(parameters: Arguments): number;
   /** Whether the command changes keys. */
   readonly isWrite?: boolean;
@@ -105,7 +105,7 @@ export function integerIn(argument: Uint8Array | undefined, message: string = NO
 /** The pattern that matches every key. */
 export const EVERY_KEY: Uint8Array = encodeUtf8("*");
 
-/** Read the cursor and the options of SCAN and similar commands. `known`: the options that the command has. */
+/** Read the cursor and the options of SCAN and similar commands. Throws if an option's name is not in `known`. */
 export function scanIn([given, ...options]: Arguments, known: readonly string[]) {
   const cursor = integerIn(given, "ERR invalid cursor");
   if (cursor < 0) throw new ReplyError("ERR invalid cursor");

@@ -13,7 +13,7 @@ import type { Session } from "./session.ts";
 /** The name of the master in most examples for Sentinel. */
 const COMMON_NAME = "mymaster";
 
-/** Describe this node as the master `name`, with the number of other sentinels. */
+/** Returns the Sentinel reply that describes this node as the master called `name`. */
 async function master({ server }: Session, name: string): Promise<Reply> {
   const ports = await server.findPorts();
   return fields({

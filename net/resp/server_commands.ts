@@ -34,7 +34,7 @@ function sections({ server }: Session): Readonly<Record<string, Readonly<Record<
     clients: { connected_clients: sessions.size, blocked_clients: 0 },
     memory: { used_memory: memoryBytes() },
     stats: { total_connections_received: connectionCount, total_commands_processed: commandCount },
-    // While `loading` is 1, clients such as ioredis wait. So it is 1 while the node cannot serve.
+    // Report `loading` while the node cannot serve, because clients such as ioredis then wait before they send.
     persistence: { loading: Number(about().refusing !== null), aof_enabled: 1 },
     replication: { role: "master", connected_slaves: 0 },
     cluster: { cluster_enabled: 1 },

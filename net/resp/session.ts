@@ -25,7 +25,7 @@ import { type Call, findCommand } from "./command_table.ts";
 interface Place {
   reply: Reply | undefined;
   readonly sizeBytes: number;
-  /** How many keys the command counts as, towards the connection's limit of keys in use ({@link MOST_KEYS}). */
+  /** The number of keys that the command uses. All commands under way may use at most {@link MOST_KEYS} together. */
   readonly keyCount: number;
 }
 
@@ -203,7 +203,7 @@ export class Session {
     }
   }
 
-  /** Turns a command's error into a reply. `writes`: how many changes this connection had made before the command. */
+  /** Turns a command's error into a reply. `writes` is the connection's count of writes before the command began. */
   #errorReplyOf(error: unknown, writes = this.writes): ReplyError {
     // The command has changed something before it failed. So the error must say that the command may have taken effect.
     if (error instanceof RequestFailed && this.writes > writes) return new RequestFailed(error.failure, true);
@@ -215,8 +215,8 @@ export class Session {
   // --- replies ----------------------------------------------------------------------------------------------
 
   /**
-   * Send a reply after the replies to all earlier commands. Until then, the command uses `sizeBytes` and `keyCount` of
-   * the connection's limits on bytes and keys.
+   * Send a reply after the replies to all earlier commands. Until then, `sizeBytes` and `keyCount` count towards the
+   * connection's limits on commands under way.
    */
   answer(reply: Reply | Promise<Reply>, sizeBytes = 0, keyCount = 1): void {
     if (!(reply instanceof Promise) && this.#replies.length === 0) return void this.#send(reply);
@@ -293,7 +293,7 @@ export class Session {
   }
 }
 
-/** Returns how many keys a command counts as, towards the connection's limit of keys in use ({@link MOST_KEYS}). */
+/** Returns the number of keys that a command uses, from 1 to the connection's limit {@link MOST_KEYS}. */
 function keyCountOf(call: Call | ReplyError): number {
   if (call instanceof ReplyError) return 1;
   const { command, parameters, keys } = call;

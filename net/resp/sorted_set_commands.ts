@@ -1,4 +1,4 @@
-/** Commands for sorted sets. A range is found by reading all members and sorting them. */
+/** Redis commands for sorted sets. To answer a range query, a command reads and sorts all members of the set. */
 
 import { encodeUtf8, equalBytes } from "../../actors/runtime/bytes.ts";
 import type { SiblingValue } from "../../actors/objects/object.ts";

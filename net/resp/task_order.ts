@@ -8,7 +8,7 @@ import { NumberMap } from "../../actors/runtime/number_map.ts";
 export class KeyOrder {
   /** Maps the hash of each key that is in use to the last task that uses the key. */
   readonly #inUse = new NumberMap<Promise<unknown>>();
-  /** The last task that uses all keys. */
+  /** The last task that was run with `keys` null. Such a task conflicts with every other task. */
   #whole: Promise<unknown> | null = null;
 
   /** Run a task after all earlier tasks that use the same keys. If `keys` is null, the task uses all keys. */

@@ -12,7 +12,7 @@ import type { Version } from "../../actors/runtime/protocol_version.ts";
 import { type Header, type Message, writeMessage } from "./messages/message.ts";
 import { DiallingEnd, type SendTimes } from "./sent_at.ts";
 
-/** If a socket write takes this long, it had to wait for the peer to read. Its completion shows the peer is alive. */
+/** A socket write that takes this long has waited for the peer to read. When it ends, the peer is known to be alive. */
 const WAITED_MS = 1;
 
 /** A connection that reads and writes frames. Only small frames are accepted until the handshake is over. */
@@ -71,9 +71,8 @@ export class Channel {
   }
 
   /**
-   * When the other side was last known to be alive. It is alive if it sends something, or if it makes room for a write
-   * that had to wait. The second sign matters on a slow link: while the other side is still receiving many bytes, it
-   * cannot answer a ping that follows them.
+   * When the other side last showed that it is alive: it sent something, or it read enough to unblock a waiting write.
+   * Reading counts because, on a slow link, a ping can be stuck behind a large message for a long time.
    */
   get aliveAt(): number {
     return Math.max(this.lastReadAt, this.#tookAt);

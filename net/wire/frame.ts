@@ -60,8 +60,8 @@ export class Frame extends ByteReader implements FrameHeader {
   /** Milliseconds until the deadline; 0 if there is none. */
   remainingMs = 0;
   /**
-   * The send time in the header, on the clock of the node that accepted the connection. The connecting side estimates
-   * that clock from the stamps that it receives (`sent_at.ts`), and sends 0 until it has an estimate.
+   * The time at which the frame was sent, on the clock of the node that accepted the connection. The connecting side
+   * sends an estimate of that clock (`sent_at.ts`), or 0 until it has one.
    */
   stamp = 0;
   /** The estimated time at which the frame was sent, converted to the local clock. */

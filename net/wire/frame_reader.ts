@@ -86,8 +86,8 @@ export class FrameReader {
   }
 
   /**
-   * Add a frame to a message that takes several frames. Returns true if it was the last frame. Then `frame` has the
-   * body of the whole message, and the header of the first frame.
+   * Add a frame to a message that spans several frames. Returns true if it was the last frame. In that case, `frame` is
+   * changed to hold the whole message.
    */
   #assemble(frame: Frame): boolean {
     const { message, number, remainingMs, trace } = frame;

@@ -15,7 +15,7 @@ export function validateHello({ version: theirs, facts }: Hello, own: NodeFacts)
   return facts && validatePeer(facts, own) || { major, minor: Math.min(minor, theirs.minor) };
 }
 
-/** Explain which side is older and has to be upgraded. Both sides log this text. */
+/** Returns an error message that says which end of the connection has the older protocol and must be upgraded. */
 function explainVersions(theirs: Version, { version: own, address }: NodeFacts): string {
   const older = theirs.major > own.major ? `at ${address}` : "at the other end of this connection";
   return `${address} speaks protocol ${own.major}.${own.minor}, which does not work with ` +

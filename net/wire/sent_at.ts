@@ -77,7 +77,7 @@ export class DiallingEnd implements SendTimes {
   sentAt(stamp: number, nowMs: number): number {
     if (stamp === 0) return nowMs;
     const found = difference(stamp - 1, nowMs);
-    // Network delay makes the measured clock offset too small. So the larger of the old and new estimates is better.
+    // Network delay can only make a measured clock offset too small. So keep the larger of the old and new offsets.
     const least = (this.#aheadMs ?? found) - DRIFT * (nowMs - this.#heardAt);
     this.#aheadMs = difference(found, least) > 0 ? found : least;
     this.#heardAt = nowMs;

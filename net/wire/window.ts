@@ -51,8 +51,7 @@ export class InFlight {
    */
   isFull(most: number, queuedBytes: number): boolean {
     return this.count >= most ||
-      // A small request can have a large answer. Assume that each request under way gets an answer as large as recent
-      // answers.
+      // Small requests can have large answers. Estimate the size of the coming answers from the largest recent one.
       this.count * this.#answerBytes >= LIMITS.clientOutputBytes ||
       this.#bytes >= LIMITS.requestBytesPerConnection ||
       queuedBytes >= LIMITS.clientOutputBytes;

@@ -261,7 +261,7 @@ class BitcaskEngine implements Engine, Cleanable {
     this.#hints.forgetBefore(segment);
   }
 
-  /** Append a segment's live records to the log again, except damaged ones. Throws at the end if a live one is lost. */
+  /** Append a segment's intact live records to the log again. Then throw if any live record was damaged. */
   *rewrite(segment: number, sliceBytes: number): Generator<number, void, void> {
     const journal = this.#journal;
     const keydir = this.#keydir;

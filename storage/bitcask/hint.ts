@@ -28,7 +28,7 @@ export interface Hint {
   readonly seed: number;
   /** The offset at which the segment's last record ends, not counting the `END_RECORD` markers after it. */
   readonly end: number;
-  /** The last store id in the segment. Null if the segment has none. */
+  /** The store's id, from the last record of the segment that has one. Null if no record has one. */
   readonly storeId: Uint8Array | null;
   readonly bytes: Uint8Array;
 }
@@ -38,7 +38,7 @@ export class HintEncoder {
   readonly #entries = new ByteWriter(CHUNK_BYTES);
   readonly #onChunk: (bytes: Uint8Array) => void;
   #crc = 0;
-  /** The sequence number of the first change. 0 while there is none. */
+  /** The sequence number of the segment's first put or delete. 0 until one is added. */
   #first = 0;
   #storeId: Uint8Array = NO_ID;
   /** The offset in the segment at which the last added record ends. */
@@ -101,7 +101,7 @@ export function decodeHint(bytes: Uint8Array, path: string): Hint | null {
   };
 }
 
-/** Yields the entries of a valid hint file: one for each change in the segment, in order. */
+/** Yields the entries of a valid hint file: one for each put or delete in the segment, in order. */
 export function* hintEntries({ bytes }: Hint): Generator<Placed, void, void> {
   const first = u64At(bytes, 40);
   const fields = new ByteReader(bytes.subarray(HINT_HEADER_BYTES));

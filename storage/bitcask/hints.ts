@@ -42,7 +42,7 @@ export class Hints {
     this.#options = options;
   }
 
-  /** Returns the segment offset up to which a valid hint file covers the records, or null without a valid hint file. */
+  /** Returns the offset up to which a segment's hint file lists its records; null if there is no valid hint file. */
   readonly knownEnd = ({ number, seed }: SegmentIdentity): number | null => {
     const found = this.#read(number);
     if (found === "damaged") {

@@ -16,7 +16,7 @@ import { changeBytes, type Placed } from "./change_codec.ts";
 /** How much of a segment is still in use. */
 interface Use {
   writtenBytes: number;
-  /** Total size of the live changes. A change is live if it has the latest record of its key. */
+  /** Total size of the segment's live changes: those that hold the latest record of their key. */
   liveBytes: number;
   keys: number;
 }

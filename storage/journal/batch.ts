@@ -27,7 +27,7 @@ export class RecordBuffer extends ByteWriter {
   /** The index in the current buffer of the first byte that is not yet in `#pieces`, the list of arrays to write. */
   #from = 0;
 
-  /** @param seed the segment's checksum seed @param start the first record's offset @param slab a buffer to reuse */
+  /** Creates a buffer for records from the segment offset `start` on. `seed` is the segment's checksum seed. */
   constructor(seed: number, start: number, slab = new Uint8Array(FIRST_SLAB_BYTES)) {
     super(0);
     this.#seed = seed;

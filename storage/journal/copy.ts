@@ -119,7 +119,7 @@ export async function copyRecords(
   };
   const append = (type: number, payload: Uint8Array) => {
     buffer.append(type, [payload], SEGMENT_HEADER_BYTES);
-    // The buffer holds a large payload only by reference, and the payload is invalid after this call. So flush now.
+    // The buffer does not copy a large payload, and the caller may reuse the payload's memory. So flush at once.
     if (payload.length >= BY_REFERENCE_BYTES || buffer.end - buffer.start >= FLUSH_BYTES) flush();
   };
   const scan = await scanSegment(from.file, from.seed, from.sizeBytes, append, onSlice);

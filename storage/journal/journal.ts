@@ -113,7 +113,7 @@ export class Journal extends Writer {
     return this.written.number;
   }
 
-  /** The creation time of the journal's lock file. It differs in a copy of the directory, so copies are detected. */
+  /** The creation time of the journal's lock file. A change of this time shows that the directory was copied. */
   get birthMs(): number | null {
     return this.#options.disk.birthMs(lockOf(this.#options.directory));
   }
@@ -164,7 +164,7 @@ export class Journal extends Writer {
     this.#isRemovalOpen = false;
   }
 
-  /** See `Engine.copyTo`. Copies everything that was written, even if it is not durable yet. */
+  /** Copy the journal to `directory`, including records that are written but not durable yet; see `Engine.copyTo`. */
   async copyTo(directory: string, onProgress: (fraction: number) => void = () => {}): Promise<void> {
     const { refusal } = this;
     if (refusal !== null && !passes(refusal)) throw refusal;
@@ -229,7 +229,7 @@ export class Journal extends Writer {
     onProgress(1);
   }
 
-  /** See `Engine.close`. */
+  /** Sync all writes, close the files and release the lock; see `Engine.close`. */
   override close(): Promise<void> {
     this.#closing ??= super.close().finally(() => this.#lock.release());
     return this.#closing;

@@ -41,8 +41,8 @@ export async function recover(options: JournalOptions, replay: Replay): Promise<
   for (const file of files) segments.push(await inspect(options, file, file === files.at(-1), counted));
   const newest = segments.at(-1);
   if (newest?.isUnread && segments.some(({ damage }) => damage.some(isCorrupt))) {
-    // Data was lost. Recovery will copy the newest segment and append a record that notes the loss. Verifying the copy
-    // needs the original's checksum, so read the whole segment now, although it was skipped before.
+    // An older segment is corrupt, so recovery will copy the newest segment and append a record of the loss. Read the
+    // newest segment now, although it was skipped before: its checksum is needed to verify the copy.
     const readingAll = { ...options, knownEnd: () => null };
     segments[segments.length - 1] = await inspect(readingAll, newest.file, true, counted);
   }
@@ -85,7 +85,7 @@ interface SegmentFile {
   readonly number: number;
   readonly path: string;
   readonly sizeBytes: number;
-  /** Null if the header is damaged or belongs to another segment. The records of the file are then ignored. */
+  /** The segment's header. Null if it is damaged or belongs to another segment; the file's records are then ignored. */
   readonly header: SegmentHeader | null;
   readonly problem: string;
   /** The size that this file should have, according to the header of the next segment. Null if it is unknown. */
@@ -183,8 +183,8 @@ async function continueWith(
   if (header === null || endedAt === null || mustMend || loss !== null) {
     return await mend(options, newest, loss);
   }
-  // Cut off the trailing `END_RECORD` markers. If their sync failed, they may never reach the disk, and would leave a
-  // hole before new records. The sync below also makes any truncation by the previous process durable.
+  // Cut off the trailing `END_RECORD` markers. The previous process may have failed to sync them, and after a power cut
+  // they would then be a gap before the new records.
   const file = disk.open(path, { write: true });
   try {
     file.truncate(endedAt);
@@ -196,7 +196,7 @@ async function continueWith(
   return { file, segment: { number, seed: header.seed, sizeBytes: endedAt } };
 }
 
-/** Replace a segment by a copy of its intact records. If `loss` is given, append it: it records that data was lost. */
+/** Replace a segment by a copy of its intact records. Also append `loss`, a record that notes lost data, if given. */
 async function mend(
   { disk, directory, random }: JournalOptions,
   { file: { number, path, sizeBytes, header }, digest, damage }: Inspected,

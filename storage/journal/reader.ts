@@ -36,7 +36,7 @@ export interface FoundRecord {
   readonly type: number;
   /** The offset up to which the segment was already durable when this record was written. */
   readonly durable: number;
-  /** Valid until the next record is read. */
+  /** The record's payload. The array is valid only until the next record is read. */
   readonly payload: Uint8Array;
   /** Whether the padding after the payload has only zeros. */
   readonly isPadded: boolean;

@@ -27,7 +27,7 @@ import { type FoundDamage, type FoundRecord, READ_TRIES, readSegment } from "./r
 const SUFFIX = ".log";
 const TEMPORARY_SUFFIX = ".tmp";
 const SLICE_BYTES = 256 * 1024;
-/** The most bytes of `END_RECORD` markers that {@link endsAt} accepts at the end of a segment. */
+/** {@link endsAt} accepts at most this many bytes of `END_RECORD` markers at the end of a segment. */
 const MOST_END_BYTES = 64 * RECORD_HEADER_BYTES;
 const NAME = /^(\d{10})(\.[a-z]+)$/;
 

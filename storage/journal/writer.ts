@@ -74,12 +74,12 @@ export class Writer {
   #file: DiskFile;
   #written: NewSegment;
   #writtenEnd: number;
-  /** The size of the file when its last sync began. All these bytes are durable when that sync has ended. */
+  /** The size of the file when its latest sync began. The file is durable up to this offset once that sync ends. */
   #durableEnd: number;
   #unsynced = false;
 
   #running = false;
-  /** Resolves when `#pump` has ended: all batches are written, or one has failed. */
+  /** Resolves when the write loop `#pump` has ended, because all batches are written or one has failed. */
   #idle: Promise<void> = DONE;
   #closing = false;
   #probe: Timer | null = null;
@@ -277,7 +277,7 @@ export class Writer {
     this.#running = false;
   }
 
-  /** If all records are durable, append an `END_RECORD`. It tells readers that no earlier write was interrupted. */
+  /** If all records are durable, append an `END_RECORD`: a marker that proves the earlier records complete. */
   #writeEnd(): void {
     if (this.#unsynced || this.#writtenEnd === this.#endedAt) return;
     const buffer = new RecordBuffer(this.#written.seed, this.#writtenEnd, this.#slab);

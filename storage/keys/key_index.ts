@@ -120,7 +120,7 @@ export class KeyIndex {
     return { entries, done: at >= to };
   }
 
-  /** The keys that are greater than `after`, or all keys. The result is valid until a key is added or removed. */
+  /** A partition's keys in order, after the key `after` if it is given. Valid until a key is added or removed. */
   ordered(partition: number, after: Uint8Array | undefined): Stretch {
     return this.#partitions[partition]?.order.stretch(after) ?? NOTHING;
   }

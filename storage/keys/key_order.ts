@@ -11,7 +11,7 @@ import type { Arena } from "./arena.ts";
 import type { KeyTable } from "./key_table.ts";
 import { sorting } from "./sort_entries.ts";
 
-/** The sorted order is discarded when the number of new, unsorted keys exceeds both this and 25% of the sorted keys. */
+/** The next scan sorts all keys again if the new, unsorted keys exceed both this number and 25% of the sorted keys. */
 const ADDED = 1024;
 
 /** Keys in ascending order. Their entry numbers in the {@link Arena} are `sorted[from]` to `sorted[to - 1]`. */
@@ -63,7 +63,7 @@ export class KeyOrder {
     return { sorted, from, to: this.#count };
   }
 
-  /** Sort the entries in steps. See `KeyIndex.ordering`. */
+  /** Sort the partition's keys. Yields from time to time, so that other work can run. */
   *sorting(): Generator<void, void, void> {
     if (this.#sorted) return;
     const sorted = this.#table.entries();

@@ -11,7 +11,7 @@
 import { murmur3 } from "../../actors/runtime/murmur3.ts";
 import type { Arena } from "./arena.ts";
 
-/** Must differ from the ring's seed. Otherwise the hashes of all keys in a partition would begin with the same bits. */
+/** The hash seed. With the ring's seed, the hashes of all keys in a partition would begin with the same bits. */
 const SEED = 0x9747b28c;
 
 /** The hash of a key for a {@link KeyTable}. The key consists of the bytes from `start` to before `end`. */

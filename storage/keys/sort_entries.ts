@@ -92,8 +92,8 @@ function sortBehind(arena: Arena, entries: Int32Array, depth: number, words?: Ui
 }
 
 /**
- * Moves the keys that are shorter than `depth` bytes to the front, sorts them, and returns their count. The caller
- * guarantees that these keys differ only in their number of trailing zero bytes, so they are sorted by length.
+ * Moves the keys that are shorter than `depth` bytes to the front, sorts them by length, and returns their count. These
+ * keys must differ only in their number of trailing zero bytes.
  */
 function endedFirst(arena: Arena, entries: Int32Array, depth: number): number {
   const ended = entries.filter((entry) => arena.keyBytes(entry) < depth);

@@ -41,7 +41,7 @@ export class Background {
   readonly #compacting = new Activity("compacting");
   /** Number of running calls of `compactAll` and `mend`. While there are any, `wake` starts no compaction. */
   #callers = 0;
-  /** Resolves when a manifest write finds the disk full. The field is then set to a new promise for the next time. */
+  /** Resolves when a write to the manifest fails because the disk is full. A new promise then replaces this one. */
   #full = Promise.withResolvers<EngineError>();
   #isStopping = false;
   /** The last key that was compacted in each level. The next compaction of the level begins after this key. */

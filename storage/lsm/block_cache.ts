@@ -17,7 +17,7 @@
 
 const SLAB_SLOTS = 256;
 
-/** A block is identified by the number of its table and its number in this table. */
+/** Caches blocks of tables. The cache key is the number of the table and the number of the block in that table. */
 export class BlockCache {
   readonly slotBytes: number;
   readonly #slots: number;
@@ -36,7 +36,7 @@ export class BlockCache {
   readonly #mask: number;
   #hand = 0;
 
-  /** @param sizeBytes memory for all slots @param slotBytes size of the longest block to cache */
+  /** `sizeBytes` is the memory for all slots together. `slotBytes` is the maximum size of a cached block. */
   constructor(sizeBytes: number, slotBytes: number) {
     this.slotBytes = slotBytes;
     this.#slots = Math.max(1, Math.floor(sizeBytes / slotBytes));

@@ -14,21 +14,21 @@ const BITS_PER_KEY = 10;
 /** Number of bits that each key sets. False positives are rarest when it is `BITS_PER_KEY` times ln 2 (0.69). */
 const PROBES = 7;
 
-/** The hash of a key for filters. It is computed from the key's `hashKey` and its partition. */
+/** Returns the hash of a key for Bloom filters. It combines the partition with `keyHash`, the result of `hashKey`. */
 export function filterHash(partition: number, keyHash: number): number {
   let hash = Math.imul(keyHash ^ Math.imul(partition + 1, 0x9e3779b1), 0x85ebca6b);
   hash ^= hash >>> 15;
   return Math.imul(hash, 0xc2b2ae35) >>> 0;
 }
 
-/** The distance between the filter bits that a key sets. Rotating `hash` gives it, so no second hash is needed. */
+/** Returns the distance between the filter bits that a key sets. It is the key's `hash` with its bits rotated. */
 function stepOf(hash: number): number {
   return (hash >>> 17 | hash << 15) >>> 0;
 }
 
 // Below, `>>> 0` lets V8 compute `%` with 32-bit integers. With floating-point numbers, `%` takes twice as long.
 
-/** @param hashes the {@link filterHash} of each key */
+/** Builds a Bloom filter. `hashes` has the {@link filterHash} of each key. */
 export function buildFilter(hashes: readonly number[]): Uint8Array {
   const filter = new Uint8Array(Math.max(8, Math.ceil(hashes.length * BITS_PER_KEY / 8)));
   const bits = filter.length * 8 >>> 0;

@@ -56,7 +56,7 @@ export async function compact(tree: Tree, job: Job, turn: Turn): Promise<Changes
 export async function flush(tree: Tree, turn: Turn): Promise<void> {
   const [active, ...waiting] = tree.view.memtables;
   if (waiting.length === 0) return;
-  /** Maps each dropped partition to the sequence number (`age`) of the last memtable whose entries the drop hides. */
+  /** Maps each dropped partition to a memtable `age`. The partition's entries of this age or older are discarded. */
   const drops = new Map<number, number>();
   for (const memtable of waiting) {
     for (const partition of memtable.drops) {
@@ -77,8 +77,8 @@ export function isLogTooLong({ wal, version }: Tree): boolean {
 }
 
 /**
- * Remove the log segments whose records are all in tables. Sync the log first: otherwise a crash could leave it without
- * any record, and the next start would report that as data loss.
+ * Remove the log segments whose records are all in tables. Sync the log first. Otherwise a crash could leave the log
+ * empty, and the next start would report an empty log as data loss.
  */
 export async function shortenLog({ wal, version }: Tree): Promise<void> {
   await wal.sync();

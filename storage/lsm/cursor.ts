@@ -13,13 +13,13 @@ import { compareKeys } from "./table_key.ts";
 /** {@link Cursor.recordBytes} has this value if the key was removed. */
 export const REMOVED = -1;
 
-/** The fields describe the current entry. They are valid until the cursor moves. */
+/** Reads sorted entries one by one. Its fields describe the current entry, and are valid until the cursor moves. */
 export interface Cursor {
   readonly valid: boolean;
   /** A buffer whose first bytes are the current table key: the partition number, followed by the key. */
   readonly key: Uint8Array;
   readonly keyBytes: number;
-  /** The record is in `bytes`, and begins at the offset `recordAt`. */
+  /** The buffer that contains the current record, from the offset `recordAt` on. */
   readonly bytes: Uint8Array;
   readonly recordAt: number;
   /** Size of the record, or {@link REMOVED}. */
@@ -61,7 +61,7 @@ export class Merge {
     this.#advance(0);
   }
 
-  /** Move the source at index `at` to its next entry. Then move it to its new place, or remove it if it has ended. */
+  /** Advance the source at index `at` by one entry. Then re-sort it in `#sources`, or remove it if it has ended. */
   #advance(at: number): void {
     const sources = this.#sources;
     const source = sources[at]!;

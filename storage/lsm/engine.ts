@@ -54,7 +54,7 @@ export class LsmEngine implements Engine {
   #closing: Promise<void> | null = null;
   /** Numbers of damaged tables that were already reported. */
   readonly #reported: Set<number>;
-  /** The last delayed acknowledgement (`later`). All writes that wait for the same sync (`durable`) share it. */
+  /** Caches a write's delayed acknowledgement (`later`), for other writes that wait for the same sync (`durable`). */
   #delayed: { readonly durable: Promise<void>; readonly later: Promise<void> } | null = null;
 
   constructor(tree: Tree, damage: readonly Damage[]) {

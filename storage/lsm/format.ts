@@ -15,7 +15,7 @@ import { seedAt } from "../journal/format.ts";
 export const FORMAT_VERSION = 1;
 export const FRAME_HEADER_BYTES = 10;
 const FOOTER_COPY_BYTES = 32;
-/** A table ends with two equal copies of the footer, so one of them may be damaged. */
+/** Size of a table's footer. It consists of two equal copies, so the footer is readable if one copy is damaged. */
 export const FOOTER_BYTES: number = 2 * FOOTER_COPY_BYTES;
 
 /** Kinds of frames, by their content. */

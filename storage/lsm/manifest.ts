@@ -25,7 +25,7 @@ import type { AllOptions } from "./options.ts";
 import { type Changes, type Edit, Version } from "./version.ts";
 
 const EDIT_RECORD = 1;
-/** Each edit is written twice. A 4 KiB record of this type separates the copies, so one bad sector cannot hit both. */
+/** The type of the 4 KiB padding record between the two copies of an edit, so one bad sector cannot hit both. */
 const SPACER_RECORD = 2;
 const SPACER = new Uint8Array(4096).fill(0xff);
 

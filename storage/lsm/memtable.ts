@@ -34,7 +34,7 @@ export class Memtable {
   /** Maps each partition to the number of its keys that are marked as removed. */
   readonly #removed = new Map<number, number>();
 
-  /** @param age the memtable's sequence number @param walFrom the first log segment that has its changes */
+  /** `age` is the memtable's sequence number. `walFrom` is the first log segment that holds its changes. */
   constructor(readonly age: number, readonly walFrom: number) {}
 
   get isEmpty(): boolean {
@@ -62,7 +62,7 @@ export class Memtable {
     this.writtenBytes += ENTRY_BYTES;
   }
 
-  /** Returns null if the key was removed, and undefined if the memtable does not know the key. */
+  /** Returns a key's record; null if the key was removed, and undefined if the memtable does not know the key. */
   get(partition: number, hash: number, key: Uint8Array): Uint8Array | null | undefined {
     const entry = this.#index.find(partition, hash, key);
     if (entry >= 0) {

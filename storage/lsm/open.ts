@@ -90,8 +90,7 @@ function inspect(disk: Disk, directory: string, version: Version | null): Map<nu
     if (header) checkFormat(file.path, header.version, JOURNAL_VERSION);
   }
   const { walFrom, nextFile } = version.edit;
-  // Log replay starts at segment `walFrom`, whose changes may be in no table yet. If that segment is missing, a part of
-  // the store was lost.
+  // Log replay starts at segment `walFrom`. If that segment is missing, the store has lost data.
   if (walFrom > 0 && (segments[0] ?? Infinity) > walFrom) {
     throw missing(directory, `segment ${walFrom} of its log, or a part of its manifest`);
   }
@@ -137,7 +136,7 @@ function faultOf(disk: Disk, path: string, { number, seed, sizeBytes }: TableMet
   }
 }
 
-/** Rebuild damaged tables. If data is lost, the store gets a new id. `ofWal` is the last store id in the log. */
+/** Rebuild damaged SSTables. If data is lost, the store gets a new id. `ofWal` is the last store id in the log. */
 async function repair(
   tree: Tree,
   lost: ReadonlyMap<number, Damage>,
@@ -157,9 +156,8 @@ async function repair(
 }
 
 /**
- * After a crash, the log may end before segment `number`, where replay begins. New writes to an earlier segment would
- * never be replayed. So append empty records until the log reaches segment `number`. This also keeps the log from
- * becoming empty, which the next start would report as data loss.
+ * Append empty records until the write-ahead log reaches segment `number`, where replay begins. After a crash, the log
+ * may end in an earlier segment, and new writes to that segment would never be replayed.
  */
 async function reachSegment(wal: Journal, lastSegment: number, number: number): Promise<void> {
   if (lastSegment >= number) return;

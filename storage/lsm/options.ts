@@ -31,7 +31,7 @@ export const DEFAULTS = {
   cacheBytes: 32 * MIB,
   /** At most this many tables stay open, with their file, index and filter. Each takes some 100 KiB of memory. */
   openTables: 512,
-  /** The first level with compressed tables. Decompressing a block takes ten times as long as reading it. */
+  /** SSTables on this level and deeper levels are compressed. Upper levels stay uncompressed for faster reads. */
   compressFrom: 3,
   /** The manifest is rewritten when it exceeds both this size and four times its size after the last rewrite. */
   manifestBytes: 128 * KIB,

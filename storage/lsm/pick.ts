@@ -20,7 +20,7 @@ import { LEVELS, overlapping, type TableMeta, type Version } from "./version.ts"
 /** A level may be this many times as large as the level before it. */
 const RATIO = 10;
 
-/** At most this many bytes of level 0 are merged into one table, because offsets in a table have 32 bits. */
+/** The maximum input size of a merge of level-0 tables into one table. File offsets in a table have only 32 bits. */
 const GATHERED_BYTES = 2 ** 30;
 
 /** A compaction: `tables` of one level are merged with the tables `below`. */
@@ -73,9 +73,9 @@ export function debtBytes(version: Version, settings: LsmSettings): number {
 }
 
 /**
- * Choose the next job of a full compaction, or return null if it is finished. It is finished when all tables that
- * existed at its start are merged into the deepest level, and that level has no delete markers or dropped partitions
- * left. `before` is the sequence number (`age`) of the newest of those tables.
+ * Choose the next job of a full compaction; null if the compaction is finished. A full compaction merges all existing
+ * tables into the deepest level, and removes delete markers and dropped partitions from that level. `before` is the
+ * sequence number (`age`) of the newest table that existed when the compaction began.
  */
 export function pickFully(version: Version, settings: LsmSettings, before: number): Job | null {
   const deepest = Math.max(1, version.levels.findLastIndex((tables) => tables.length > 0));
@@ -112,7 +112,7 @@ function jobOfLevel0(version: Version): Job | null {
 }
 
 /**
- * Choose a job that merges the newest level-0 tables into one, for when damaged tables block a merge into level 1. To
+ * Choose a job that merges the newest level-0 tables into one. Used when damaged tables block a merge into level 1. To
  * limit write amplification, the oldest input table must not be larger than the other inputs combined.
  */
 function gathered(version: Version, { level0Tables }: LsmSettings): Job | null {

@@ -26,7 +26,7 @@ export interface Salvaged extends Pick<Edit, "added" | "removed"> {
   readonly damage: readonly Damage[];
 }
 
-/** Write all readable records of damaged tables to new tables. `lost` has the tables that cannot be read at all. */
+/** Copy all readable records of damaged SSTables to new ones. `lost` lists the SSTables that cannot be read at all. */
 export async function salvage(
   tree: Tree,
   turn: Turn,
@@ -48,7 +48,7 @@ export async function salvage(
       const rest = new TableCursor([meta], { open: () => table, aheadBytes: READ_AHEAD_BYTES, onHole });
       const run = { merge: new Merge([rest]), keeps: () => true, age, level, tableBytes: Infinity };
       added.push(...await writeTables(tree, run, turn));
-      // `detail` is reported if all keys were readable. Then the damage was in the filter or index, or was temporary.
+      // This message is reported only if every record of the damaged SSTable could be read.
       const detail = "damage was found in this table earlier; all its records were saved";
       damage.push(...holes.length > 0 ? holes : [{ kind: "rebuilt", path, offset: 0, detail } as const]);
       removed.push(number);
@@ -57,7 +57,7 @@ export async function salvage(
   return { removed, added, damage };
 }
 
-/** Returns the partitions that lost data in a repair: the rebuilt tables have fewer of their entries than before. */
+/** Returns the partitions that have fewer entries in the rebuilt SSTables than they had in the damaged ones. */
 export function lostPartitions(version: Version, { removed, added }: Salvaged): number[] {
   const entries = new Map<number, number>();
   const count = ({ contents }: TableMeta, sign: number) => {

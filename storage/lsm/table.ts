@@ -65,7 +65,7 @@ export class Table {
   /** The Bloom filter; undefined if it was not read yet, and null if it is damaged. */
   #filter: Uint8Array | null | undefined;
 
-  /** @param owner opens the file of the table, and is told of damage @param meta describes the table */
+  /** Creates a reader for the SSTable that `meta` describes. `owner` opens its file, and receives damage reports. */
   constructor(owner: Tables, readonly meta: TableMeta) {
     this.#owner = owner;
   }
@@ -174,7 +174,7 @@ export class Table {
     return new BlockIndex(content ?? this.#rebuildIndex(filterAt));
   }
 
-  /** Build a damaged index again. The header of each frame has its length, so the blocks can be read in order. */
+  /** Rebuild a damaged index by reading the data blocks in order. The frame header of each block gives its length. */
   #rebuildIndex(dataEnd: number): Uint8Array {
     const index = new IndexBuilder();
     const walker = new BlockWalker();

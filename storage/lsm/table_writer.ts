@@ -26,7 +26,7 @@ export interface TableOptions {
   readonly number: number;
   /** A random seed for the checksums of the table. */
   readonly seed: number;
-  /** Largest size of a block. Only a block with a single entry may be longer. */
+  /** The maximum size of a block. Only a block with a single entry may be larger. */
   readonly blockBytes: number;
   readonly compress: boolean;
 }

@@ -13,7 +13,7 @@ import type { TableMeta } from "./version.ts";
 
 type TablesOptions = Pick<AllOptions, "disk" | "directory" | "openTables" | "cacheBytes" | "blockBytes">;
 
-/** Opens tables, and keeps those open that were used lately, with their indexes and filters. */
+/** Opens SSTables, and keeps the recently used ones open, with their indexes and Bloom filters. */
 export class Tables {
   onDamage: (table: TableMeta, offset: number, detail: string) => void = () => {};
   readonly cache: BlockCache;

@@ -42,7 +42,7 @@ export interface TableMeta {
   readonly contents: readonly Contents[];
 }
 
-/** The id of a store. The manifest and the write-ahead log both record one. The id with the higher `serial` counts. */
+/** The id of a store. If the manifest and the write-ahead log record different ids, the higher `serial` wins. */
 export interface StoreId {
   readonly serial: number;
   readonly bytes: Uint8Array;
@@ -61,7 +61,7 @@ export interface Edit {
   readonly storeId: StoreId;
   readonly added: readonly { readonly level: number; readonly table: TableMeta }[];
   readonly removed: readonly number[];
-  /** The dropped partitions. A partition's entries are ignored in all tables whose `age` is at most `line`. */
+  /** The dropped partitions, each with a cutoff (`line`). Its entries in tables with `age <= line` are ignored. */
   readonly drops: readonly (readonly [partition: number, line: number])[];
   /** Numbers of tables in which damage was found. They are replaced by new tables, at the latest at the next start. */
   readonly damaged: readonly number[];
@@ -125,7 +125,7 @@ export class Version {
     return this.#numbers.has(number);
   }
 
-  /** Returns the cutoff of a dropped partition: tables with an `age` up to it hide the partition. -1 if not dropped. */
+  /** Returns a dropped partition's cutoff, or -1. Its entries in tables with `age <= cutoff` are ignored. */
   lineOf(partition: number): number {
     return this.drops.size === 0 ? NO_LINE : this.drops.get(partition) ?? NO_LINE;
   }

@@ -28,7 +28,7 @@ import {
 /** A scan first reads this many bytes of each table, which is about one block. */
 const FIRST_READ_BYTES = 4096;
 
-/** The table key that is looked up. All reads share this memory. */
+/** The buffer for the key that a read looks up in the tables. All reads share it. */
 const wanted = new Uint8Array(TABLE_KEY_BYTES + 1);
 
 /** Memory for copies of the small entries that a scan returns. */
@@ -93,8 +93,8 @@ export class View {
   }
 
   /**
-   * Whether `get` can return a key although it lies in the damaged range of a table. That is possible if the table's
-   * Bloom filter lacks the key, because `get` then skips the table.
+   * Whether `get` finds a key that lies in the damaged range of a table. It can, if the table's Bloom filter rules the
+   * key out: `get` then skips the damaged table.
    */
   #isShown(partition: number, { key, keyBytes }: Cursor): boolean {
     try {
@@ -222,8 +222,8 @@ export class View {
 }
 
 /**
- * Whether a key lies in the unreadable range of a damaged table. If so, the key's newest record may be unreadable.
- * This holds even if a table with a newer `age` has the key, because a merged table mixes old and new records.
+ * Whether a key lies in the unreadable range of a damaged table. If so, the key's newest record may be unreadable, even
+ * if another table has a record of the key.
  */
 function isHidden({ key, keyBytes }: Cursor, { from, to }: Hole): boolean {
   return compareKeys(from, from.length, key, keyBytes) <= 0 &&

@@ -30,7 +30,7 @@ export function storesIn(disk: Disk, path: string): EngineName[] {
   throw new Refused(`${path} is not the data directory of a node`);
 }
 
-/** Open the node's journal for `task`. If it cannot be read, `task` gets null, and `damage` gets the reason. */
+/** Run `task` with the node's journal. If the journal is unreadable, pass null and add the reason to `damage`. */
 export async function withJournal(
   tools: Tools,
   path: string,
@@ -78,7 +78,7 @@ export async function withStore(
   }
 }
 
-/** Run a task. Meanwhile no node can start on the directory. */
+/** Run `task` while the data directory is locked, so that no node can start on it. */
 export async function holding(tools: Tools, path: string, task: () => Promise<void>): Promise<void> {
   let lock;
   try {

@@ -12,12 +12,12 @@ import { savedTrust } from "../trust_record.ts";
 import { asRefusal, holding, storesIn, type Tools, withJournal, withStore } from "./directory.ts";
 
 export interface DirectorySummary {
-  /** Null if the node's journal is missing or cannot be read. */
+  /** A summary of the node's journal. Null if the journal is missing or cannot be read. */
   readonly node: ReturnType<typeof summaryOf> | null;
   readonly stores: readonly EngineStats[];
 }
 
-/** @throws {Refused} when `path` is not a data directory, or is in use */
+/** Summarizes a node's data directory. @throws {Refused} when `path` is not a data directory, or is in use */
 export async function describeDirectory(tools: Tools, path: string): Promise<DirectorySummary> {
   const stores: EngineStats[] = [];
   const unread: Damage[] = [];
@@ -42,7 +42,7 @@ function summaryOf(journal: NodeJournal) {
     members: ring.members.length,
     /** Whether the node's data is complete. If not, the node fetches the missing data when it runs. */
     whole: missing === "nothing",
-    /** Whether the node votes on new rings. It does not if its journal was damaged or is an older copy. */
+    /** Whether the node may vote on membership changes. False if its journal was damaged or is an older copy. */
     votes: remembersVotes,
     /** Whether the directory was moved or restored, and may not be the newest copy. */
     moved: journal.isCopy,
@@ -77,7 +77,7 @@ export async function verifyDirectory(
   return { whole: damage.length === 0, damage, stores };
 }
 
-/** The result of compaction. If there is `damage`, nothing is compacted, so that the node sees it when it starts. */
+/** The result of an offline compaction. Nothing is compacted if `damage` is found, because that would hide it. */
 export interface Compactions {
   readonly stores: readonly { readonly before: EngineStats; readonly after: EngineStats }[];
   readonly damage: readonly Damage[];

@@ -78,7 +78,7 @@ export function planRestore(
   return [...plans.values()];
 }
 
-/** @throws {Refused} when the backup cannot be read, or `path` is not empty */
+/** Restore a backup into the directory `path`. @throws {Refused} if the backup is unreadable or `path` is not empty */
 export async function restore(
   tools: Tools,
   options: RestoreOptions,

@@ -51,7 +51,7 @@ export interface Credentials {
   readonly passes: readonly Uint8Array[];
 }
 
-/** All nodes have this name in their certificates. It is not an address, so a node's address may change. */
+/** The host name in the TLS certificate of every node. A certificate thus stays valid if the node's address changes. */
 const EVERY_NODE = "denamo";
 
 export const PASS_BYTES = 32;
@@ -67,7 +67,7 @@ const ORDER = 0xffffffff00000000ffffffffffffffffbce6faada7179e84f3b9cac2fc632551
 /** Seed length for a 32-byte private key. The 8 extra bytes make the modulo bias negligible (FIPS 186-5, A.2.1). */
 const SEED_BYTES = 40;
 const NAME_BYTES = 8;
-/** Certificates never expire, because a machine's clock may be wrong. Each process creates its own when it starts. */
+/** The validity period of certificates. It is very long, so that a wrong clock cannot make them invalid. */
 const VALID = { notBefore: new Date("1970-01-01"), notAfter: new Date("2200-01-01") };
 
 /**

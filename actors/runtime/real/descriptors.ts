@@ -19,8 +19,8 @@ const HELD = 160;
 /** For each kind of system call: the fraction of the reserved file descriptors that it must leave for other kinds. */
 const LEFT = {
   /**
-   * Sockets may use only 20 % of the reserved descriptors: enough to connect to members, and to accept a client in
-   * order to refuse it.
+   * Sockets may use only 20 % of the reserved descriptors. That is enough to connect to members, and to accept a
+   * client's connection just to refuse the client.
    */
   socket: 0.8,
   /** Opening a file for reading must leave 20 % of the reserved file descriptors, so that writes can still proceed. */
@@ -31,7 +31,7 @@ const LEFT = {
 
 export class SpareDescriptors {
   readonly #held: number[] = [];
-  /** How many file descriptors should be reserved now. */
+  /** The target number of reserved file descriptors. It is 0 while the process has no listener. */
   #wanted = 0;
   #users = 0;
 
@@ -93,7 +93,7 @@ export class SpareDescriptors {
     return false;
   }
 
-  /** How many file descriptors are missing from the reserve, apart from the one that `keepOneFree` keeps free. */
+  /** How many file descriptors the reserve lacks. One descriptor stays free on purpose, and is not counted. */
   get missing(): number {
     this.refill();
     return Math.max(0, this.#wanted - this.#held.length - 1);

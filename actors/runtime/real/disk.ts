@@ -24,7 +24,7 @@ function syncError({ message }: Error, path: string): DiskError {
   return new DiskError("io", path, message);
 }
 
-/** Make a system call on a file. If the process is out of descriptors, use a reserved one. Throws {@link DiskError}. */
+/** Make a system call on a file, with a spare file descriptor if the process has run out. Throws {@link DiskError}. */
 function make<T>(path: string, task: () => T, use: "read" | "write" = "write"): T {
   try {
     return spareDescriptors.use(use, task);
@@ -92,7 +92,7 @@ class RealFile implements DiskFile {
 
 /** The real {@link Disk}. It creates files and directories that only their owner can access (0600, 0700). */
 export class RealDisk implements Disk {
-  /** See {@link Disk.open}. Refuses symbolic links (`denied`), because a data file must be where its path says. */
+  /** See {@link Disk.open}. Refuses to open a symbolic link, with the error code `denied`. */
   open(path: string, options: OpenOptions = {}): DiskFile {
     // O_NOFOLLOW alone is not enough. If Deno's file permission is restricted, Deno itself follows symbolic links
     // when it checks the permission.

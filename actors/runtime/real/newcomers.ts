@@ -26,7 +26,7 @@ interface Origin {
   /** The connections whose handshake has not begun, oldest first. */
   readonly waiting: Newcomer[];
   readonly begun: Set<Newcomer>;
-  /** A failed handshake counts towards the address's limit for a while. These are the expiry times, ascending. */
+  /** For each recent failed handshake, the time when it stops counting towards the address's limit. Ascending. */
   readonly failedUntil: number[];
   timer: Timer | null;
 }

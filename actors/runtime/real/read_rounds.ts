@@ -21,8 +21,8 @@ export const FULL_TURN = 96;
 /** If no socket was read or written for this long, all connections that were paused for fairness are resumed. */
 const QUIET_MS = 1;
 /**
- * Making connections take turns to read pays off only if there are many. If the sockets go idle while fewer than this
- * number of connections wait for their turn, all connections read freely for `REST_MS`.
+ * The minimum number of waiting connections for which reading in turns pays off. If the sockets go idle while fewer
+ * connections wait for their turn, all connections read without taking turns for `REST_MS`.
  */
 export const SHORT_ROUND = 512;
 const REST_MS = 20;

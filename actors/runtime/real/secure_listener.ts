@@ -60,8 +60,8 @@ class AcceptedConnection extends SocketConnection {
   }
 
   /**
-   * Read what the other side must send first: a token (`pass`) derived from the cluster's secret, or the name and
-   * password of a user. Returns false if the connection ends too early.
+   * Read the credentials that the other side must send first: a token derived from the cluster's secret, or a user's
+   * name and password. Returns false if the connection ends too early.
    */
   async receivePass(): Promise<boolean> {
     if (!await this.#fill(this.pass)) return false;

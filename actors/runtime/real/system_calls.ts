@@ -14,9 +14,8 @@ type Meanings<Code extends string> = { readonly [C in Code]?: readonly string[] 
 const NOT_NOW = ["EMFILE", "ENFILE", "ENOMEM", "ENOBUFS", "EAGAIN", "EINTR"];
 
 /**
- * Errors that mean that a connection has ended. `accept` also fails with these errors, if a new connection ends
- * before it is accepted: Linux reports the network error of that connection. After a reset, the system no longer knows
- * the address of the connection, and reports ENOTCONN, or EINVAL on macOS.
+ * Errors that mean that a connection has ended. On Linux, `accept` can fail with them too, if a new connection ends
+ * before it is accepted. ENOTCONN (EINVAL on macOS) occurs when a reset connection is asked for its address.
  */
 const HUNG_UP = [
   ...["ECONNRESET", "ECONNABORTED", "EPIPE", "ENOTCONN", "EINVAL", "EPROTO", "ENOPROTOOPT", "EOPNOTSUPP"],

@@ -126,8 +126,8 @@ const REQUESTS = {
 } as const;
 
 /**
- * The request types are part of the public API, and the JSR registry demands explicit public types. So they cannot be
- * inferred from the shapes in `REQUESTS`. This declaration compiles only if each shape has exactly its type's fields.
+ * All administrative requests, by kind. The type makes the compiler check that each request's validator (shape) has
+ * exactly the fields that `OperatorProtocol` declares for the request.
  */
 export const ADMIN_REQUESTS: {
   readonly [K in Kind<OperatorProtocol>]:

@@ -43,7 +43,7 @@ export const REFUSAL_CODES = [
 const refused = variants(...REFUSAL_CODES.map((code) =>
   struct({
     code: constant(code),
-    /** An earlier start of the refused node that its data directory has no record of: the directory is an old copy. */
+    /** A start of the refused node that is missing from its data directory. It proves that the directory is old. */
     forgotten: (code === "forgotten-life" ? processStart : constant(undefined)) as Layout<
       ProcessStart | undefined
     >,
@@ -62,10 +62,10 @@ export interface Hello {
 
 const protocolVersion = published<Version>()(struct({ major: u16, minor: u16 }));
 
-/** The part of a hello that depends on the major version. */
+/** The fields of the `hello` message whose layout may differ between major protocol versions. */
 const introduction = struct({ flags: u8, facts: nullable(1, "follows", facts) });
 
-/** The first message of the handshake. Decoding also accepts another major version, or a foreign protocol. */
+/** The first message of the handshake. Decoding does not throw for another major version or a foreign protocol. */
 export const HELLO: Message<Hello> = {
   number: 1,
   name: "hello",

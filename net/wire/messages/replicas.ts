@@ -1,6 +1,6 @@
 /**
- * The numbers of the messages between a coordinator and the replicas of a key on other nodes. They are not in
- * `key_messages.ts`, because the client imports that file and must not load code of the replica store.
+ * The type numbers of the messages between a coordinator and the replicas of a key on other nodes. They have their own
+ * file, so that the client can import `key_messages.ts` without loading code of the replica store.
  */
 
 import {
