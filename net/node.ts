@@ -191,7 +191,7 @@ function exportOf(
   return new TraceExport({ endpoint, tracer, network, clock, log });
 }
 
-/** Returns the node functions that tests may replace, with `replaced` applied. Throws if a name is unknown. */
+/** Returns the default decision functions, overridden by a test's faulty versions. Throws if a name is unknown. */
 function coresWith(replaced: Omit<NodeCores, "version">): typeof CORES {
   const cores: Record<string, object> = { ...CORES };
   for (const [part, functions] of Object.entries(replaced)) {

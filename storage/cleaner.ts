@@ -23,7 +23,7 @@ import { EngineError, type Pace } from "./engine.ts";
 import type { Journal } from "./journal/journal.ts";
 import type { JournalOptions } from "./journal/options.ts";
 
-/** The options of an engine that keeps all its records in one journal. */
+/** Says when and how fast the space of overwritten and removed records in a journal is freed. */
 export interface CleanerOptions extends JournalOptions {
   /** Cleaning starts only when overwritten and removed records take this many bytes. Default `LIMITS.deadBytes`. */
   readonly deadBytes?: number;

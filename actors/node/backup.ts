@@ -134,8 +134,7 @@ async function fill(
   await journal.copyTo(journalDirectory(directory));
   await mark(directory, environment);
   const { keys } = await copyStore(storeDirectory(directory, engine), onProgress);
-  // Record that the backup is incomplete. A second call of `mark` does this: it finds the flag "may lack writes" that
-  // the first call has set.
+  // The first mark above said that the store was complete. Marking the backup again takes this back.
   if (mayLackData) await mark(directory, environment);
   await disk.syncDirectory(directory);
   return { ...describe(), directory: path, takenAt, engine, keys, files: filesBelow(disk, directory) };

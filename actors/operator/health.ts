@@ -49,7 +49,7 @@ export class Health {
 
   /**
    * Returns the node's state. Rejects if one of the node's actors does not answer. If `asksOthers` is true, also asks
-   * other members for their problems, to learn which members can vote on membership changes.
+   * other members whether they may vote on membership changes.
    */
   async look({ asksOthers = false } = {}): Promise<Look> {
     const { context, options, ringManager, replicaStore } = this.self;

@@ -245,7 +245,7 @@ export class Trees {
     this.parts.objects.log.error(message, { partition });
   }
 
-  /** Reads and hashes a batch of records; null on failure. If `isMet` is true, it does not decode the records. */
+  /** Reads and hashes a batch of records; null on failure. `isMet` skips the check of records seen before. */
   async #read(partition: number, after: Cut, limits: Limits, isMet = false): Promise<Slice | null> {
     const { core, objects } = this.parts;
     if (objects.isClosed) return null;

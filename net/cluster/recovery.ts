@@ -4,7 +4,7 @@ import type { Machine } from "./machine.ts";
 /** Nodes in these states serve requests. In a cluster with fewer than N members, each node is `under-replicated`. */
 const SERVES: ReadonlySet<string> = new Set(["serving", "under-replicated"]);
 const POLL_MS = 250;
-/** How long nodes may search for a member with a new address before the nodes that do not serve are restarted. */
+/** If a node has changed its address, the test cluster waits this long, and then restarts every node that is stuck. */
 const SEARCH_MS = 15_000;
 
 /** After faults, waits until all members serve again, and restarts those that cannot recover by themselves. */

@@ -92,7 +92,7 @@ Deno.test("mutation testing: an entry in harmless.json is reported if it gives n
   );
 });
 
-Deno.test("mutation testing: every entry in harmless.json still matches the code", () => {
+Deno.test("mutation testing: every mutant that harmless.json lists as harmless still exists", () => {
   const list: readonly Harmless[] = harmless;
   const files = new Set(list.map(({ mutant }) => mutant.split(" ")[0]!));
   const mutants = [...files].flatMap((file) => {

@@ -20,10 +20,7 @@ import type { Clock, Timer } from "../environment.ts";
 export const FULL_TURN = 96;
 /** If no socket was read or written for this long, all connections that were paused for fairness are resumed. */
 const QUIET_MS = 1;
-/**
- * The minimum number of waiting connections for which reading in turns pays off. If the sockets go idle while fewer
- * connections wait for their turn, all connections read without taking turns for `REST_MS`.
- */
+/** With fewer waiting connections than this, serving them in turn wastes time. It is then paused for `REST_MS`. */
 export const SHORT_ROUND = 512;
 const REST_MS = 20;
 

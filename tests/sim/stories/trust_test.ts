@@ -23,7 +23,7 @@ Deno.test("a node that was cut off at its start serves as soon as it connects, e
   }));
 
 for (const command of ["replace", "forceRemove"] as const) {
-  Deno.test(`the command ${command} removes a dead member, although a node whose data directory was moved is waiting to reach that member`, () =>
+  Deno.test(`the command ${command} removes a dead member, even if a restored node still waits for that member to check its data directory`, () =>
     onStage({ nodes: 5 }, async (stage) => {
       const { cluster, sleep, until, world } = stage;
       const client = await cluster.connect({ to: [0] });
