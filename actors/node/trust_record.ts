@@ -1,7 +1,4 @@
-/**
- * Encodes what a node may have forgotten, such as votes on the ring or acknowledged writes ({@link SavedTrust}), as a
- * record in the node's journal. `storage/FORMAT.md` describes the record's bytes.
- */
+/** Encodes the journal record that says which kinds of state a node may have lost. See `storage/FORMAT.md`. */
 
 import { array, bytesOf, u16 } from "../runtime/binary.ts";
 import { readWhole } from "../runtime/byte_reader.ts";

@@ -23,7 +23,7 @@ export const CHANGE_MS = 20_000;
 const LATER_MS = 3_000;
 const REBALLOT_MS = 300;
 const UNDER_WAY = "change-under-way";
-/** The estimated time for the members to agree on all rings of a membership change, without copying any data. */
+/** The estimated time for the votes on all steps of a membership change. Copying the data takes extra time. */
 const STEPS_MS = 3_000;
 const WEIGH = { timeoutMs: 1_000 };
 

@@ -237,7 +237,7 @@ export const OPERATOR_MESSAGES = {
 
 /** All messages to the operator: from people and tools, from other members, and from this node. */
 export type OperatorActorProtocol = OperatorProtocol & ProtocolOf<typeof OPERATOR_MESSAGES> & {
-  /** End a vote on the next ring that has blocked client writes for too long. Never sent to a peer. */
+  /** Find out how a vote on a join has ended, because client writes wait for it. Never sent to a peer. */
   inquire: [Record<never, never>, void];
   /**
    * A member of another cluster has connected to this node, which runs alone. `known` is that member's address. Never

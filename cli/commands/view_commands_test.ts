@@ -29,7 +29,7 @@ const EXPLANATION: Explanation = {
   })),
 };
 
-Deno.test("cluster-state: it shows the verdict, the quorum, and a table of the members", () => {
+Deno.test("cluster-state: it shows whether the cluster is healthy, the values of N, R and W, and a table of the members", () => {
   assertEquals(
     showClusterState({ ...STATE, verdict: WELL }, plain),
     `● healthy

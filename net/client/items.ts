@@ -76,7 +76,7 @@ export class Items {
     return new GetResult(resultOf(await this.#verbs.get(this.#storedOf(item), options)));
   }
 
-  /** Write an item; see `Client.set`. */
+  /** Write the value with the name `item` under this key. It replaces earlier writes, as `Client.set` does. */
   async set(item: Bytes, value: Bytes, options: SetOptions = {}): Promise<Written> {
     checkOptions("set", options);
     const terms = { ...options, replace: true };

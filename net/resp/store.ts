@@ -73,7 +73,7 @@ export function write(
   return replace(client, storedKeyOf(key), value, expiry);
 }
 
-/** Like {@link write}, but takes a key in its internal encoding. So it can also write one item of a collection. */
+/** Like {@link write}, but takes an internal key. Each item of a collection has an internal key of its own. */
 export function replace(
   client: Session,
   stored: Uint8Array,
