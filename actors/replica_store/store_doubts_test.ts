@@ -335,3 +335,12 @@ Deno.test("replica store: if damaged files cannot be rewritten because of a disk
     await stage.stop();
   }
 });
+
+Deno.test("replica store: if it may lack only its last writes before a crash, it does not report a serious loss", async () => {
+  const stage = await storeStage({ others: OTHERS, lossy: true });
+  const isSerious = async () => (await stage.store.ask("standing", {}, ASK)).isSerious;
+  assertEquals(await isSerious(), false);
+  stage.store.tell("loseAll", {});
+  assertEquals(await isSerious(), true);
+  await stage.stop();
+});
