@@ -136,7 +136,7 @@ export class NodeState {
     this.trust = new TrustKeeper(atStart(savedTrust(journal), found), journal);
   }
 
-  /** Returns what the ring says about this node. */
+  /** Returns the other members of the current ring, and whether this node is joining. */
   placeInRing(): PlaceInRing {
     const { members, change } = this.ring;
     const others = members.map(({ id }) => id).filter((id) => id !== this.member.id);

@@ -72,7 +72,7 @@ export const NO_TRUST: SavedTrust = {
   rounds: "doubted",
 };
 
-/** What the ring says about this node. */
+/** The node's membership in the current ring: the other members, and whether the node is joining. */
 export interface PlaceInRing {
   /** The ids of the other members. */
   readonly others: readonly NodeId[];

@@ -8,7 +8,7 @@ import { after, type Evidence, isChecked, type Trust, type TrustEvent, trustOf }
 import { trustRecord } from "./trust_record.ts";
 
 export class TrustKeeper {
-  /** What may be missing or outdated in the data directory. Events update this value before they are saved. */
+  /** Says how far the node may rely on its data directory. An event updates this value before the save ends. */
   now: Trust;
   /**
    * Called when the data directory turns out to be an older copy. The replica store must then mark its partitions as
