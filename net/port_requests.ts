@@ -14,6 +14,7 @@ import {
   type ClientContext,
   CoordinatorClient,
   type GetTerms,
+  type Manner,
   type PutTerms,
   type WriteTerms,
 } from "../actors/requests/coordinator_client.ts";
@@ -95,10 +96,9 @@ export class Requests {
     /** Protects the contexts in answers against forgery, and checks the contexts that clients send back. */
     readonly seal: ContextSeal,
     readonly figures: RequestFigures,
-    /** Whether requests wait until their deadline for nodes that do not answer. By default, a request fails earlier. */
-    readonly isPatient = false,
+    readonly manner: Manner = {},
   ) {
-    this.coordinator = new CoordinatorClient(context, isPatient);
+    this.coordinator = new CoordinatorClient(context, manner);
     this.#lister = context.ref<KeyListerProtocol>("key_lister");
     this.#lead = context.ref<LeadProtocol>("lead");
   }
@@ -182,7 +182,7 @@ export class Requests {
     span?.set({ origin: self.address.actor });
     const outcome = this.#refusalOf(user, "write", key) ??
       ("value" in change ? validateValue(change.value) : null) ??
-      await askLead(this.#lead, { key, change, patient: this.isPatient, timeoutMs }, span);
+      await askLead(this.#lead, { key, change, patient: this.manner.isPatient ?? false, timeoutMs }, span);
     span?.end(outcome.ok ? null : `${outcome.code}: ${outcome.message}`);
     this.figures.count(true, outcome);
     return outcome;

@@ -118,7 +118,9 @@ export type EngineErrorCode =
   | "closed"
   | "overloaded"
   | "locked"
-  | "newer";
+  | "newer"
+  /** A file was written by an older release, in a format that this release does not read. */
+  | "older";
 
 /** The error that engine calls throw or reject with. */
 export class EngineError extends Error {

@@ -56,11 +56,20 @@ export function wasDamaged(disk: Disk, path: string): boolean {
   return disk.exists(path + DAMAGED_SUFFIX);
 }
 
-/** Refuse a file that a later release wrote. @throws {EngineError} `newer` if `format` is higher than `known` */
+/** Refuse a file of another release. @throws {EngineError} `newer` or `older` if `format` is not `known` */
 export function checkFormat(path: string, format: number, known: number): void {
-  if (format <= known) return;
+  if (format === known) return;
   const detail = `${path} has format ${format}, this release reads ${known}`;
-  throw new EngineError("newer", `${detail}: it was written by a newer release; nothing was changed`);
+  if (format > known) {
+    throw new EngineError("newer", `${detail}: it was written by a newer release; nothing was changed`);
+  }
+  const advice =
+    "To keep the data, start the cluster with that release and save the data with `denamo export`. " +
+    "Then load it into a new cluster of this release with `denamo import`";
+  throw new EngineError(
+    "older",
+    `${detail}: it was written by an older release; nothing was changed. ${advice}`,
+  );
 }
 
 /** Maps codes of disk errors to codes of engine errors. All other disk errors become `io`. */

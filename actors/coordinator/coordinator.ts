@@ -15,7 +15,7 @@ import { LIMITS } from "../runtime/limits.ts";
 import { NumberMap } from "../runtime/number_map.ts";
 import { Recent } from "../runtime/recent.ts";
 import type { ReadAnswer, WriteAnswer } from "../replica_store/key_requests.ts";
-import type { NodeId, RequestId } from "../objects/ids.ts";
+import { type NodeId, type RequestId, STORE_PREFIX } from "../objects/ids.ts";
 import { effectiveQuorum, type Quorum, type Ring } from "../ring_manager/ring.ts";
 import type { Collection } from "../replica_store/collection_rounds.ts";
 import type { ConflictPolicy } from "../objects/conflicts.ts";
@@ -100,8 +100,8 @@ export class Coordinator {
   readonly #underWay = new NumberMap<UnderWay>();
   /** Reads that have already answered their clients, oldest first. They wait for slow replicas to do read repair. */
   readonly #lingering = new Set<GetUnderWay>();
-  /** Maps the id of each recently forwarded write to the sender's request number, to detect duplicate messages. */
-  readonly #forwarded = new Recent<RequestId, number>(LIMITS.recentRequests);
+  /** Maps the sender's number of each recently forwarded attempt to its request id, to detect duplicate messages. */
+  readonly #forwarded = new Recent<number, RequestId>(LIMITS.recentRequests);
   #nextTicket: number;
   /** N, R and W, each limited to the number of members. */
   #quorum: Quorum;
@@ -180,15 +180,18 @@ export class Coordinator {
   #onPut(received: PutRequest): void {
     const { requestId, forwarded, ticket, value } = received;
     if (forwarded) {
-      if (this.#forwarded.get(requestId) === ticket) return;
-      this.#forwarded.set(requestId, ticket);
+      if (this.#forwarded.get(ticket) === requestId) return;
+      this.#forwarded.set(ticket, requestId);
       // Check the value that another node has sent. The listener has checked the values that come from clients.
       if (value !== null && crc32c(value) !== received.crc32c) {
         return this.#send(received, refused("bad-request", "the value does not match its CRC-32C"));
       }
     }
+    if (requestId.startsWith(STORE_PREFIX)) {
+      return this.#send(received, refused("bad-request", `a request id must not begin with ${STORE_PREFIX}`));
+    }
     const request = this.context.tracer.follow("write", received);
-    if (request.again) request.span?.set({ retry: true });
+    if (request.attempt) request.span?.set({ retry: true });
     const terms = this.#admit(request, "W", request.w === 0 ? this.#quorum.w : request.w);
     if (terms !== null) this.#begin(new PutUnderWay(request, terms, this.#nextTicket++, this));
   }
@@ -203,7 +206,7 @@ export class Coordinator {
     }
     request.span?.set({ needed });
     const { sloppy = this.options.quorum.sloppy, patient = false } = request;
-    return { needed, sloppy, patient, asksAll: false, r: this.#quorum.r };
+    return { needed, sloppy, patient, r: this.#quorum.r, conflicts: this.options.conflicts };
   }
 
   #refusal(deadline: number, name: string, needed: number): Failure | null {

@@ -12,7 +12,6 @@ import type { Liveness } from "../gossiper/rumour.ts";
 import type { Ring } from "../ring_manager/ring.ts";
 import type { HintFate } from "../handoff/handoff_protocol.ts";
 import type { Delivery } from "./delivery.ts";
-import { ADDED } from "../runtime/protocol_version.ts";
 import { isContentType } from "../objects/object.ts";
 import {
   array,
@@ -20,6 +19,7 @@ import {
   constant,
   flag,
   hex,
+  instant,
   type LaidOut,
   noneAs,
   nullable,
@@ -28,7 +28,6 @@ import {
   published,
   rest,
   sentence,
-  since,
   sized,
   struct,
   text,
@@ -85,6 +84,8 @@ export interface Failure {
   readonly answered?: number;
   /** How many replicas had to succeed. Only set if too few did. */
   readonly needed?: number;
+  /** True if a write was refused only because its lease had ended. The sender may re-send it with a longer lease. */
+  readonly isLate?: boolean;
 }
 
 /** A read that met its quorum. If `values` is empty, the key does not exist. */
@@ -104,6 +105,11 @@ export interface PutSuccess {
    * and all versions that the client had read earlier. Siblings that the client has not read stay.
    */
   readonly context: Uint8Array;
+  /**
+   * True if the write succeeded without a quorum of the key's owners (Dynamo, section 4.6). Reads may then miss it until
+   * the owners are back. And a value that it should have replaced may remain as a sibling.
+   */
+  readonly sloppy?: boolean;
 }
 
 export type GetOutcome = GetSuccess | Failure;
@@ -130,7 +136,10 @@ interface Received extends Origin, Traced {
 
 export type GetRequest = Received & LaidOut<typeof getBody>;
 export type PutBody = LaidOut<typeof putBody>;
-export type PutRequest = Received & PutBody;
+export type PutRequest = Received & PutBody & {
+  /** Whether the write must fail, and not go to a second node, if the first one may have made it. Never on the wire. */
+  readonly isOnce?: boolean;
+};
 /** The fields that reads and writes have in common. */
 export type ClientRequest = Received & Pick<PutBody, "key" | "sloppy">;
 
@@ -162,14 +171,9 @@ export const putBody = struct({
   /**
    * Whether the write replaces every write that was acknowledged before it. To do this, the coordinator asks R replicas
    * for their version vectors, and uses the merged vector as the context. The merged vector is sure to cover all
-   * acknowledged writes only if R + W > N and quorums are strict.
+   * acknowledged writes only if R + W > N and quorums are strict. A sloppy write goes on even if fewer than R answer.
    */
   replace: option(256),
-  /**
-   * Whether this is a retry of a write that another node may have executed. If so, the coordinator first asks R
-   * replicas whether they have a write with this request id, and executes the write only if none has.
-   */
-  again: option(512),
   /**
    * If true, `value` is a decimal number, and the write adds it to the present value (`actors/objects/tally.ts`). Such
    * a write is made at most once: if its outcome is unknown, no other node is asked to make it.
@@ -177,8 +181,15 @@ export const putBody = struct({
   adds: option(1024),
   /** How many replicas must acknowledge the write; 0 means the configured W. */
   w: u8,
-  /** The id of the write. All retries of a write have the same id. */
+  /** The id of the write. All attempts of a write have the same id. It must not begin with `STORE_PREFIX`. */
   requestId: hex(16),
+  /** The number of this attempt (`attempts.ts`). Absent or 0 unless an earlier attempt may have created a version. */
+  attempt: optional(512, u32),
+  /**
+   * The end of this attempt's lease, on the local monotonic clock (`attempts.ts`). If absent, the lease ends at the
+   * deadline. A write that replaces only its context ignores the lease of a client.
+   */
+  createBy: optional(8192, instant),
   /** The CRC-32C of `value`; 0 for a delete. */
   crc32c: u32,
   /** The value expires after this many milliseconds. If absent, the value expires at `expiresMs`, or never. */
@@ -189,12 +200,12 @@ export const putBody = struct({
   /** When the value expires, in milliseconds since the Unix epoch. If this and `ttlMs` are absent, it never expires. */
   expiresMs: optional(128, u64),
   /** The media type of the value, as the client gave it. */
-  contentType: since(ADDED.types, optional(2048, contentType), undefined),
+  contentType: optional(2048, contentType),
   /**
    * When the key's current value was written. Only set for a write that changes the expiry time or deletes an expired
    * value. The new version keeps this old timestamp, so that it loses against a concurrent write of a new value.
    */
-  ageMs: since(ADDED.types, optional(4096, u64), undefined),
+  ageMs: optional(4096, u64),
   key: sized(u16),
   /** The context that the client sent; null if it sent none. */
   context: nullable(2, "follows", sized(u32)),
@@ -215,19 +226,22 @@ export const getSuccess = published<GetSuccess>()(struct({
       crc32c: u32,
       writtenMs: u64,
       expiresMs: noneAs(u64, undefined, Number.MAX_SAFE_INTEGER),
-      contentType: since(ADDED.types, noneAs(contentType, undefined, ""), undefined),
+      contentType: noneAs(contentType, undefined, ""),
       value: sized(u32),
     }),
   ),
 }));
 
-export const putSuccess = published<PutSuccess>()(struct({ ok: constant(true), context: rest }));
+export const putSuccess = published<PutSuccess>()(
+  struct({ ok: constant(true), flags: u8, sloppy: option(1), context: rest }),
+);
 
 export const failure = published<Failure>()(struct({
   ok: constant(false),
   code: word(FAILURE_CODES),
   flags: u8,
   definite: flag(1),
+  isLate: option(4),
   answered: optional(2, u8),
   needed: optional(2, u8),
   message: sentence,

@@ -8,22 +8,29 @@ import type { PutUnderWay } from "./put_request.ts";
 import { carryMs, LOST_MS } from "./resend.ts";
 
 /** A client's write for which no node has created a version of the object yet. */
-export type NewWrite = Pick<PutUnderWay, "nodes" | "place" | "request" | "terms" | "tried">;
+export type NewWrite = Pick<
+  PutUnderWay,
+  "nodes" | "place" | "request" | "terms" | "tried" | "heard" | "isOnce"
+>;
 
 /**
  * Chooses the node that is asked next to create the version of a write. If this node is an owner, it is the first
- * choice. Then comes the fastest healthy owner, and then the first healthy stand-in. The owners that are believed to be
- * down come last, because the belief may be wrong. A forwarded write is not forwarded again.
+ * choice. Then comes an owner that has just answered the write's read, or a stand-in that has if no owner did. Then
+ * come the fastest healthy owner, and the first healthy stand-in. The owners that are believed to be down come last,
+ * because the belief may be wrong. A forwarded write is not forwarded again.
  */
 export function nextCoordinator(write: NewWrite): NodeId | undefined {
-  const { nodes, nodes: { self }, place: { replicas }, request: { forwarded, asStandIn }, tried } = write;
+  const { nodes, nodes: { self }, place: { replicas }, request: { forwarded, asStandIn }, tried, heard } =
+    write;
   if (replicas.includes(self) && !tried.includes(self)) return self;
   const fastestOf = (ids: NodeId[]) => nodes.latencies.fastest(ids, nodes.now());
   const isLeft = (id: NodeId) => !tried.includes(id);
   const standIns = healthyStandIns(write).filter(isLeft);
   if (forwarded) return asStandIn && standIns.includes(self) ? self : undefined;
   const owners = replicas.filter((id) => id !== self && isLeft(id));
-  return fastestOf(owners.filter((id) => !nodes.isDown(id))) ?? standIns[0] ?? fastestOf(owners);
+  const isHeard = (id: NodeId) => heard.includes(id);
+  const answering = replicas.some(isHeard) ? fastestOf(owners.filter(isHeard)) : standIns.find(isHeard);
+  return answering ?? fastestOf(owners.filter((id) => !nodes.isDown(id))) ?? standIns[0] ?? fastestOf(owners);
 }
 
 /** Whether this node can reach fewer nodes than the write needs. */
@@ -43,6 +50,11 @@ function healthyStandIns({ nodes, place: { others, standIns }, terms: { sloppy }
 const ATTEMPT_MS = 400;
 /** How long to wait for another node to create a version if that node answers no messages, and so is probably down. */
 const SILENT_ATTEMPT_MS = 150;
+
+/** The lease that a node gives to an attempt, in milliseconds. It doubles each time that an attempt was `late`. */
+export function leaseMs(valueBytes: number, late: number): number {
+  return ATTEMPT_MS * 2 ** late + carryMs(valueBytes);
+}
 
 /** One attempt to create the version of a write: the node `coordinator` is asked to create it. */
 export class Creation {
@@ -68,7 +80,8 @@ export class Creation {
     const { nodes, terms, request: { value } } = this.write;
     const triedMs = nowMs - this.#askedAt;
     const carriedMs = carryMs(value?.length ?? 0);
-    if (nodes.core.nextCoordinator(this.write) === undefined) {
+    if (this.isAbandoned) return;
+    if (this.write.isOnce || nodes.core.nextCoordinator(this.write) === undefined) {
       const isLost = nodes.isLost(this.coordinator, this.#askedAt, LOST_MS + carriedMs);
       this.isAbandoned = isLost && !terms.patient;
     } else {

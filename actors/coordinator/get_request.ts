@@ -117,14 +117,22 @@ export class GetUnderWay {
     const object = this.#read.quorum.response();
     this.#read.lookForStale();
     if (object === null) return this.#answer(NOTHING);
-    const { conflicts, wallMs } = this.options;
-    const { values, goneMs } = shownValues(conflicts, object, wallMs);
+    const { values, goneMs } = shownValues(this.options.conflicts, object, () => this.#begunWallMs());
     const { key } = this.request;
     const context = encodeContext(seenIn(object), key, this.#read.place.ring.clusterId);
     // `goneMs` is the time of the key's latest delete; the Redis port hides values that are older. It is omitted for
     // items such as hash fields, where a write wins over a concurrent delete.
     const isGoneShown = goneMs !== undefined && !isItemKey(key);
     this.#answer(isGoneShown ? { ok: true, values, context, goneMs } : { ok: true, values, context });
+  }
+
+  /**
+   * The cluster's time when the read began; null if it is unknown. Expiry is judged at this time, because a client may
+   * have extended the time to live since the replicas answered.
+   */
+  #begunWallMs(): number | null {
+    const wallMs = this.options.wallMs();
+    return wallMs === null ? null : wallMs - (this.coordinator.nodes.now() - this.begunAt);
   }
 
   #fail(code: "quorum-unmet" | "timeout"): void {

@@ -26,8 +26,6 @@ export interface ReadTerms {
   readonly sloppy: boolean;
   /** Whether to wait until the deadline for nodes that do not answer. By default, the read gives up after a second. */
   readonly patient?: boolean;
-  /** Whether to ask all replicas at once. By default, only R of them are asked at first. */
-  readonly asksAll?: boolean;
 }
 
 /** The shortest time that a read waits for the first R replicas before it also asks the remaining ones. */
@@ -40,8 +38,8 @@ export class KeyRead {
   readonly place: Place;
   readonly quorum: ReadQuorum;
   readonly askedAt: number;
-  /** Whether another node has answered this read. The answer `unavailable` does not count. */
-  isHeard = false;
+  /** The nodes that have answered this read. A node that is unavailable or overloaded does not count. */
+  readonly heard: NodeId[] = [];
   readonly #read: ReplicaRead;
   /** Decides when to repeat the read at nodes that have not answered. Null until the read has taken `LATE_MS`. */
   #resend: Resend | null = null;
@@ -71,7 +69,7 @@ export class KeyRead {
       : { ...read, ...(withoutValues && { withoutValues }), ...(span && { trace: span.trace }) };
     this.askedAt = nodes.now();
     this.#order = nodes.inTurn(this.place);
-    this.#ask(terms.asksAll ? replicas.length : needed);
+    this.#ask(needed);
     if (!nodes.areAllThere) this.#askOthers();
   }
 
@@ -94,7 +92,8 @@ export class KeyRead {
   }
 
   onAnswer(node: NodeId, answer: ReadAnswer): void {
-    if (node !== this.nodes.self && (answer.ok || answer.code !== "unavailable")) this.isHeard = true;
+    const isHeard = answer.ok || answer.code !== "unavailable" && answer.code !== "overloaded";
+    if (isHeard && !this.heard.includes(node)) this.heard.push(node);
     if ("object" in answer && answer.object !== null) {
       this.#answerBytes = Math.max(this.#answerBytes, answer.object.length);
     }

@@ -3,47 +3,55 @@
  *
  *  - `creating`: one node merges the write into its own copy of the object, and so creates the version. This is the
  *    local node if it owns the key, otherwise the owner that has been answering fastest. If that node does not answer
- *    or cannot create the version, the next owner is tried with the same request id, so that replicas recognize the
- *    write. If no owner can be reached, the first healthy stand-in creates the version in its hint store. Strict writes
- *    do not use stand-ins, and neither do writes to a partition that moves.
+ *    or cannot create the version, the next owner is tried, by the rules of `attempts.ts`. If no owner can be reached,
+ *    the first healthy stand-in creates the version in its hint store. Strict writes do not use stand-ins, and neither
+ *    do writes to a partition that moves.
  *  - `replicating`: the merged object goes to all replicas, and W of them must acknowledge it.
  *
  * Before the version is created, some writes go through other phases:
  *
- *  - `asking`: R replicas report which versions of the key they hold. There are three reasons to ask:
+ *  - `asking`: R replicas report which versions of the key they hold. There are two reasons to ask:
  *    - A write with `replace` replaces all earlier writes. So its context is the merged version vector of the replicas,
  *      which covers every write that was acknowledged before (while R + W > N and quorums are strict).
- *    - Another coordinator may have made the write already. If a replica knows the request id, the existing version
- *      is read and replicated, and no second version is created.
- *    - This node seems to reach fewer than W nodes, so the write would probably fail. The read tests this: if fewer
- *      than R replicas answer, this node creates no version. If it created one, the client's retry at another node
- *      could create a second version of the same write.
+ *      If fewer than R replicas can answer, a sloppy write goes on with the versions that it has learned of.
+ *    - This node seems to reach fewer than W nodes, so the write would probably fail. The read tests this. If it fails,
+ *      this node creates no version, and can tell the client that nothing was written.
  *  - `catching-up`: the client has seen versions that the local replica lacks. The replica first fetches them.
  *
- * A write that increments a number or changes an expiry time must not be made twice. So if a node may have created the
- * version, no other node is asked, and the write waits for that node until its deadline.
+ * Some writes must not take effect twice: increments, and the writes of the Redis port. If a node may have created the
+ * version of such a write, no other node is asked, and the write fails with `timeout`.
  */
 
-import { EMPTY_CLOCK } from "../objects/version_vector.ts";
 import { decodeObject, encodeObject } from "../objects/codec.ts";
-import { decodeSeen, encodeContext, type Seen } from "../objects/context.ts";
+import type { ConflictPolicy } from "../objects/conflicts.ts";
+import { decodeSeen, encodeContext } from "../objects/context.ts";
 import type { NodeId } from "../objects/ids.ts";
-import { knows, seenAfter, seenIn, type StoredObject, valueOf } from "../objects/object.ts";
+import { seenIn, valueOf } from "../objects/object.ts";
 import { counted } from "../objects/tally.ts";
+import { covers, descends } from "../objects/version_vector.ts";
 import type { VersionAnswer, VersionRequest } from "../replica_store/store_protocol.ts";
 import type { ReadAnswer, WriteAnswer } from "../replica_store/key_requests.ts";
+import { Attempts, CLIENT_STEP, NODE_STEP } from "./attempts.ts";
 import type { Coordinator } from "./coordinator.ts";
-import { Creation, isCutOff } from "./creation.ts";
+import { Creation, isCutOff, leaseMs } from "./creation.ts";
 import { KeyRead, type ReadTerms } from "./key_read.ts";
 import type { Nodes } from "./nodes.ts";
 import type { Place } from "./place.ts";
-import type { Failure, FailureCode, PutOutcome, PutRequest } from "./coordinator_protocol.ts";
-import { Replication, type Version } from "./replication.ts";
+import type {
+  Failure,
+  FailureCode,
+  GetSuccess,
+  PutOutcome,
+  PutRequest,
+  PutSuccess,
+} from "./coordinator_protocol.ts";
+import { Replication } from "./replication.ts";
 import { LOST_MS } from "./resend.ts";
 
 export interface PutTerms extends ReadTerms {
   /** The read quorum, for a write that first asks the replicas which versions of the key exist. */
   readonly r: number;
+  readonly conflicts: ConflictPolicy;
 }
 
 /** If this node lacks versions that the client has seen, a write waits this long to fetch them from other replicas. */
@@ -54,21 +62,18 @@ const FINAL = ["bad-context", "too-many-siblings", "too-large", "not-a-number", 
 
 /** The phase of a write. `work` keeps track of the requests of this phase and their answers. */
 type Phase =
-  | Asking
+  | { readonly name: "asking"; readonly work: KeyRead }
   | { readonly name: "creating"; readonly work: Creation }
   | { readonly name: "catching-up"; readonly work: KeyRead }
   /** `success` is the answer that the client gets once W replicas have the version. */
-  | { readonly name: "replicating"; readonly work: Replication; readonly success: PutOutcome }
+  | { readonly name: "replicating"; readonly work: Replication; readonly success: PutSuccess }
   | { readonly name: "answered"; readonly work: null };
-interface Asking {
-  readonly name: "asking";
-  readonly work: KeyRead;
-  readonly coordinator: NodeId;
-  /** Whether a replica already has this write from an earlier attempt. If so, that object is read and replicated. */
-  readonly isMade: boolean;
-}
 
 const ANSWERED: Phase = { name: "answered", work: null };
+const NOBODY: readonly NodeId[] = [];
+
+/** A version that this node's replica store or hint store has created. */
+type Created = VersionAnswer & { readonly ok: true };
 
 /** A write under way. The top of this file describes its phases. */
 export class PutUnderWay {
@@ -80,10 +85,18 @@ export class PutUnderWay {
   place!: Place;
   /** The nodes that were asked, in this order, to create the new version of the key. */
   tried: NodeId[] = [];
+  /** The nodes that have answered this write's read; none if it has not read. */
+  heard = NOBODY;
   /** The owner for which this node keeps the write as a hint; null if this node does not stand in for an owner. */
   #standsInFor: NodeId | null = null;
-  /** Whether some node may have stored the write. If so, a failure must not claim that nothing was written. */
-  #inDoubt = false;
+  readonly #attempts: Attempts;
+  /** Whether the write replaces versions that its client has not seen. Only then do its attempts need a lease. */
+  readonly #isBlind: boolean;
+  /** How many attempts were refused because their lease had ended. */
+  #late = 0;
+  /** Whether fewer than R replicas have told this write which versions it must replace. */
+  #isUninformed = false;
+  #created: Created | null = null;
   #lastFailure: Failure | null = null;
   readonly nodes: Nodes;
 
@@ -96,14 +109,17 @@ export class PutUnderWay {
   ) {
     this.nodes = coordinator.nodes;
     this.begunAt = this.nodes.now();
+    this.#attempts = new Attempts(request.attempt ?? 0, NODE_STEP);
+    this.#isBlind = request.replace === true || terms.conflicts === "last-write-wins";
   }
 
-  /** Begins the write, or begins it again under a newer ring. */
+  /** Begins the write, or begins it again under a newer ring. A version that exists is only replicated again. */
   start(): void {
     this.outdated = false;
     this.tried = [];
     this.place = this.nodes.placeOf(this.request.key);
-    this.#tryNext();
+    if (this.#created === null) this.#tryNext();
+    else this.#replicate(this.#created, false);
   }
 
   /** Whether a node was asked to create the version and has not answered yet. */
@@ -116,38 +132,31 @@ export class PutUnderWay {
     return this.#phase === ANSWERED;
   }
 
+  /** Whether this write must not go to a second node if the first one may have created its version. */
+  get isOnce(): boolean {
+    const { isOnce, adds, forwarded } = this.request;
+    return isOnce === true || adds === true || forwarded;
+  }
+
+  /** The end of the lease that the sender has given to this write. */
+  get #createBy(): number {
+    const { createBy = Infinity, deadline, forwarded } = this.request;
+    return this.#isBlind || forwarded ? Math.min(createBy, deadline) : deadline;
+  }
+
   #tryNext(): void {
-    const { nodes, nodes: { self }, place: { replicas, recipients } } = this;
+    const { nodes, nodes: { self }, place: { recipients } } = this;
     const coordinator = nodes.core.nextCoordinator(this);
     if (coordinator === undefined) return this.#giveUp();
-    if (this.tried.push(coordinator) > 1) nodes.counts.failovers++;
-    const isSelf = coordinator === self;
-    this.#standsInFor = isSelf && !replicas.includes(self)
-      ? replicas.find((id) => nodes.isDown(id)) ?? replicas[0]!
-      : null;
-    // A `replace` write overwrites all existing versions. Read them here, before forwarding the write. Otherwise a
-    // forwarded write that arrives late would also overwrite the writes that were made in the meantime.
     const isAlone = recipients.length === 1 && recipients[0] === self;
     const asksForContext = this.request.replace && !isAlone;
-    if (asksForContext || isSelf && (this.#isAgain || isCutOff(this))) this.#ask(coordinator);
-    else this.#createAt(coordinator);
-  }
-
-  /** Whether an earlier attempt may already have stored this write on some node. */
-  get #isAgain(): boolean {
-    return this.request.again === true || this.#inDoubt;
-  }
-
-  /**
-   * Whether this write must not be retried at a second node. A repeated increment would be added twice. A repeated
-   * change of the expiry time could lose increments of a counter (`objects/tally.ts`).
-   */
-  get #isOnce(): boolean {
-    const { adds, ageMs, value } = this.request;
-    return adds === true || ageMs !== undefined && value !== null;
+    if (asksForContext || coordinator === self && this.heard === NOBODY && isCutOff(this)) return this.#ask();
+    if (this.tried.push(coordinator) > 1) nodes.counts.failovers++;
+    this.#createAt(coordinator);
   }
 
   #giveUp(): void {
+    if (this.isOnce && !this.request.forwarded && this.#attempts.isInDoubt) return this.#failInDoubt();
     const message = this.request.forwarded
       ? "this node is not an owner of the key"
       : "no owner of the key can be reached";
@@ -159,38 +168,71 @@ export class PutUnderWay {
    * client has seen.
    */
   #createAt(coordinator: NodeId, caughtUp = false): void {
-    if (this.#isOnce && this.#inDoubt) {
-      const message = "the change may have been made, so it is not repeated";
-      return this.#fail({ code: "timeout", message, definite: false });
+    const { nodes, terms: { needed: w, sloppy }, place: { replicas } } = this;
+    const attempts = this.#attempts;
+    // The numbers from the next multiple of `CLIENT_STEP` on belong to the client.
+    if (attempts.isInDoubt && (this.isOnce || attempts.next % CLIENT_STEP < NODE_STEP)) {
+      return this.#failInDoubt();
     }
+    if (nodes.now() >= this.#createBy) return this.#failLate();
+    // Only the answer to the newest attempt counts. A new request number keeps the earlier answers away.
+    if (this.tried.length > 1 || this.#late > 0) this.coordinator.renew(this);
     this.outdated = false; // try this ring again; if it is too old, the node answers `wrong-epoch`
-    const { nodes, ticket, terms: { needed: w, sloppy }, place: { replicas } } = this;
     this.#phase = { name: "creating", work: new Creation(this, coordinator) };
     this.request.span?.note("coordinators", nodes.nameOf(coordinator));
-    const isSent = coordinator === nodes.self
-      ? nodes.create(this.#createVersion(caughtUp), this.#standsInFor)
+    const isSelf = coordinator === nodes.self;
+    this.#standsInFor = isSelf && !replicas.includes(coordinator)
+      ? replicas.find((id) => nodes.isDown(id)) ?? replicas[0]!
+      : null;
+    const createBy = this.#isBlind && !this.request.forwarded
+      ? Math.min(this.#createBy, nodes.now() + leaseMs(this.request.value?.length ?? 0, this.#late))
+      : this.#createBy;
+    const attempt = attempts.begin(this.#isBlind ? createBy : -Infinity);
+    const isSent = isSelf
+      ? nodes.create(this.#createVersion(attempt, createBy, caughtUp), this.#standsInFor)
       : nodes.forward(coordinator, {
         ...this.request,
         w,
         sloppy,
         forwarded: true,
         asStandIn: !replicas.includes(coordinator),
-        again: this.#isAgain,
+        attempt,
+        createBy: this.#isBlind ? createBy : undefined,
         origin: { node: nodes.self, actor: "coordinator" },
-        ticket,
+        ticket: this.ticket,
       });
-    if (!isSent) this.#tryNext();
+    if (isSent) return;
+    attempts.end(true);
+    this.#tryNext();
+  }
+
+  /** Called when a node has refused an attempt because its lease had ended. Asks it again, with a longer lease. */
+  #onLate(coordinator: NodeId): void {
+    this.#late++;
+    if (this.request.forwarded) this.#failLate();
+    else this.#createAt(coordinator);
+  }
+
+  #failInDoubt(): void {
+    const message = "the change may have been made, so it is not repeated";
+    this.#fail({ code: "timeout", message, definite: false });
+  }
+
+  #failLate(): void {
+    const message = "the write waited too long for its turn; try again";
+    const isLate = this.request.createBy !== undefined;
+    this.#fail({ code: "overloaded", message, definite: true, ...(isLate && { isLate }) });
   }
 
   /** Builds the request to create a version. Fields are copied one by one, because a spread is much slower. */
-  #createVersion(caughtUp: boolean): VersionRequest {
+  #createVersion(attempt: number, createBy: number, caughtUp: boolean): VersionRequest {
     const { request, ticket, place: { partition, epoch } } = this;
-    const { key, value, crc32c, context, requestId, deadline, trace } = request;
+    const { key, value, crc32c, context, requestId, trace } = request;
     const { replace, ttlMs, expiresMs, contentType, ageMs, adds } = request;
     // deno-fmt-ignore
     return {
-      key, value, crc32c, context, requestId, deadline, trace, replace, ttlMs, expiresMs, contentType, ageMs, adds,
-      ticket, partition, epoch, caughtUp,
+      key, value, crc32c, context, requestId, trace, replace, ttlMs, expiresMs, contentType, ageMs, adds,
+      ticket, partition, epoch, attempt, createBy, caughtUp,
     };
   }
 
@@ -198,11 +240,13 @@ export class PutUnderWay {
   onCreated(answer: VersionAnswer): void {
     const phase = this.#phase;
     if (phase.name !== "creating" || phase.work.coordinator !== this.nodes.self) return;
-    if (answer.ok || !answer.definite) this.#inDoubt = true;
-    if (answer.ok) return this.#replicate(answer, answer.seen, true);
+    this.#attempts.end(!answer.ok && answer.definite);
+    if (answer.ok) return this.#replicate(this.#created = answer, true);
     const { code, message, definite } = answer;
     if (code === "wrong-epoch") this.outdated = true;
     else if (code === "behind") this.#catchUp();
+    else if (code === "late") this.#onLate(this.nodes.self);
+    else if (code === "superseded") this.#fail({ code: "timeout", message, definite });
     else if (FINAL.includes(code)) this.#fail({ code: code as FailureCode, message, definite });
     else {
       // Clients do not know all failure codes of the replica store. Report the unknown ones as `unavailable`.
@@ -214,19 +258,19 @@ export class PutUnderWay {
 
   /** Called when a coordinator to which the write was forwarded has answered. */
   onForwarded(node: NodeId, outcome: PutOutcome): void {
-    if (this.settled) return;
     const phase = this.#phase;
-    const isAwaited = phase.name === "creating" && phase.work.coordinator === node;
-    if (isAwaited) phase.work.onAnswer();
-    if (outcome.ok) return this.#answer(outcome);
-    if (!outcome.definite) this.#inDoubt = true;
+    if (phase.name !== "creating" || phase.work.coordinator !== node) return;
+    phase.work.onAnswer();
+    this.#attempts.end(!outcome.ok && outcome.definite);
+    if (outcome.ok) return this.#succeed(outcome, false);
+    if (outcome.isLate) return this.#onLate(node);
     if (FINAL.includes(outcome.code)) return this.#fail(outcome);
     this.#lastFailure = outcome;
-    if (isAwaited) this.#tryNext();
+    this.#tryNext();
   }
 
   /** Sends the merged object to all replicas. `isStored` is true if this node's store already has the object. */
-  #replicate({ object, stamp }: Pick<Version, "object" | "stamp">, seen: Seen, isStored: boolean): void {
+  #replicate({ object, stamp, seen }: Created, isStored: boolean): void {
     const { ticket, terms, request: { key, span, adds } } = this;
     span?.set({ siblings: decodeObject(object).siblings.length });
     const version = { key, object, stamp, ticket };
@@ -234,23 +278,27 @@ export class PutUnderWay {
     const work = new Replication(this.nodes, version, terms, { isStored, standsInFor, span });
     this.place = work.place; // the ring may have changed
     const context = encodeContext(seen, key, this.place.ring.clusterId);
-    const success: PutOutcome = adds
+    const success: PutSuccess | GetSuccess = adds
       ? { ok: true, context, values: [valueOf(counted(decodeObject(object).siblings))] }
       : { ok: true, context };
     this.#phase = { name: "replicating", work, success };
     this.#conclude();
   }
 
-  #endReplication(work: Replication, success: PutOutcome): void {
+  #endReplication(work: Replication, success: PutSuccess): void {
     const outcome = work.outcome();
     if (outcome === "enough") {
       if (work.quorum.isSloppy) this.nodes.counts.sloppyPuts++;
-      this.#answer(success);
+      this.#succeed(success, work.quorum.isSloppy);
     } else if (outcome !== null && !this.outdated) this.#fail(outcome);
   }
 
+  #succeed(success: PutSuccess, hasStandIns: boolean): void {
+    this.#answer(hasStandIns || this.#isUninformed ? { ...success, sloppy: true } : success);
+  }
+
   #fail(failure: Omit<Failure, "ok">): void {
-    this.#answer({ ...failure, ok: false, definite: failure.definite && !this.#inDoubt });
+    this.#answer({ ...failure, ok: false, definite: failure.definite && !this.#attempts.isInDoubt });
   }
 
   #answer(outcome: PutOutcome): void {
@@ -287,12 +335,11 @@ export class PutUnderWay {
   /** Moves the write to its next phase if the current phase has ended. */
   #conclude(): void {
     const phase = this.#phase;
-    if (phase.name === "asking") this.#endQuestion(phase);
+    if (phase.name === "asking") this.#endQuestion(phase.work);
     else if (phase.name === "catching-up") this.#endCatchUp(phase.work);
     else if (phase.name === "replicating") this.#endReplication(phase.work, phase.success);
-    else if (phase.name === "creating" && phase.work.isAbandoned && !this.#isOnce) {
-      this.#inDoubt = true;
-      this.#tryNext();
+    else if (phase.name === "creating" && phase.work.isAbandoned) {
+      if (!this.#attempts.isLeased(this.nodes.now())) this.#tryNext();
     }
   }
 
@@ -304,14 +351,10 @@ export class PutUnderWay {
     this.#answer({ ok: false, ...this.nodes.core.expiry(answered, this.terms.needed) });
   }
 
-  #ask(coordinator: NodeId, isMade = false): void {
-    this.#phase = {
-      name: "asking",
-      work: this.#read({ ...this.terms, needed: this.terms.r, asksAll: this.#isAgain }, !isMade),
-      coordinator,
-      isMade,
-    };
-    this.#endQuestion(this.#phase);
+  #ask(): void {
+    const work = this.#read({ ...this.terms, needed: this.terms.r }, true);
+    this.#phase = { name: "asking", work };
+    this.#endQuestion(work);
   }
 
   #read(terms: ReadTerms, withoutValues: boolean): KeyRead {
@@ -321,52 +364,33 @@ export class PutUnderWay {
     return read;
   }
 
-  #endQuestion({ work: question, coordinator, isMade }: Asking): void {
+  /** Ends the read of versions when R replicas have answered, or when all nodes have answered that can. */
+  #endQuestion(question: KeyRead): void {
     const state = question.state();
     if (state === "open" || state === "impossible" && this.outdated) return;
-    const found = question.quorum.response();
-    if (found !== null && knows(found, this.request.requestId)) {
-      if (isMade) return this.#finish(found, question.quorum.stamp);
-      // Another coordinator has already executed this write. Read the resulting object and replicate it. Executing the
-      // write again might overwrite values that the first execution had kept.
-      this.#inDoubt = true;
-      this.coordinator.renew(this); // a new request number: late answers without values are ignored
-      return this.#ask(coordinator, true);
+    const { request, terms: { sloppy, needed: w, r } } = this;
+    const isShort = state === "impossible";
+    if (isShort && sloppy && question.isAwaited) return;
+    this.heard = question.heard;
+    // Without R replicas, go on only if enough nodes have answered to store the write.
+    if (isShort && !(sloppy && this.heard.length >= w)) {
+      const { shortage: message, quorum: { answered } } = question;
+      this.#lastFailure = { ok: false, code: "quorum-unmet", message, definite: true, answered, needed: r };
+      if (request.replace) return this.#giveUp();
+      // Skip the replicas that did not answer the read: they would not answer a request to create the version either.
+      this.tried.push(this.nodes.self, ...this.place.replicas.filter((node) => question.isLost(node)));
+    } else if (request.replace) {
+      const found = question.quorum.response();
+      const context = found && encodeContext(seenIn(found), request.key, this.place.ring.clusterId);
+      this.request = { ...request, context: context ?? request.context, replace: false };
+      this.#isUninformed = question.quorum.isSloppy;
     }
-    if (state === "enough" && !isMade) return this.#onKnown(found, coordinator);
-    if (this.#isAgain && question.isAwaited) return; // a node that has not answered yet may know this write
-    const { shortage, quorum: { answered } } = question;
-    const message = isMade ? "a replica that has the write cannot be read now" : shortage;
-    const needed = this.terms.r;
-    this.#lastFailure = { ok: false, code: "quorum-unmet", message, definite: true, answered, needed };
-    if (isMade || this.request.replace) return this.#giveUp();
-    // Skip the replicas that did not answer the read: they would not answer a request to create the version either.
-    this.tried.push(...this.place.replicas.filter((node) => question.isLost(node)));
     this.#tryNext();
   }
 
-  /** Replicates a write that another coordinator has made, so that W replicas have it. */
-  #finish(found: StoredObject, stamp: number): void {
-    const { key, context, requestId } = this.request;
-    const before = context && decodeSeen(context, key, this.place.ring.clusterId);
-    const seen = seenAfter(found, before ?? { clock: EMPTY_CLOCK }, requestId);
-    this.#replicate({ object: encodeObject(found), stamp }, seen, false);
-  }
-
-  /** Called when R replicas have answered, and none has this write. `known` is the merge of their objects. */
-  #onKnown(known: StoredObject | null, coordinator: NodeId): void {
-    const { replace, key } = this.request;
-    const context = known !== null && replace
-      ? encodeContext(seenIn(known), key, this.place.ring.clusterId)
-      : this.request.context;
-    this.request = { ...this.request, context, replace: false };
-    this.#createAt(coordinator);
-  }
-
   /**
-   * Fetches from the other replicas the versions that the client has seen but this node lacks. The write overwrites
-   * these versions, and must record their request ids, so that replicas recognize late retries of the overwritten
-   * writes (`object.ts`, "Retries").
+   * Fetches from the other replicas the versions that the client has seen but this node lacks. The new version must get
+   * a later write time than these. It can also replace the client's own last write only if this replica holds it.
    */
   #catchUp(): void {
     this.coordinator.renew(this); // a new request number: late answers without values are ignored
@@ -384,9 +408,10 @@ export class PutUnderWay {
     const { self } = this.nodes;
     // If no other replica answers, this node may be cut off and unable to get W acknowledgements. Then another node
     // should try the write.
-    const isAnswerMissing = !read.isHeard && this.terms.needed > 1 && this.place.replicas.length > 1;
+    const isHeard = read.heard.some((node) => node !== self);
+    const isAnswerMissing = !isHeard && this.terms.needed > 1 && this.place.replicas.length > 1;
     const patienceMs = CATCH_UP_MS + (isAnswerMissing ? LOST_MS : 0);
-    if (read.isAwaited && this.nodes.now() < read.askedAt + patienceMs) return;
+    if (read.isAwaited && this.nodes.now() < read.askedAt + patienceMs && !this.#hasCaughtUp(read)) return;
     if (isAnswerMissing) {
       const message = "no other replica of the key answers";
       this.#lastFailure = { ok: false, code: "quorum-unmet", message, definite: true };
@@ -401,5 +426,14 @@ export class PutUnderWay {
       else this.nodes.keepHint(self, this.#standsInFor, write);
     }
     this.#createAt(self, true);
+  }
+
+  /** Whether the answers so far have all versions that the client has seen. */
+  #hasCaughtUp({ quorum }: KeyRead): boolean {
+    const { key, context } = this.request;
+    const clock = quorum.response()?.clock ?? [];
+    const seen = context && decodeSeen(context, key, this.place.ring.clusterId);
+    return seen !== null && descends(clock, seen.clock) &&
+      (seen.own === undefined || covers(clock, seen.own));
   }
 }

@@ -126,6 +126,11 @@ export class ReadQuorum {
     return this.#counted + hopeful < this.#needed;
   }
 
+  /** Whether fewer than R replicas have answered successfully. Stand-ins do not count. */
+  get isSloppy(): boolean {
+    return this.#counted < this.#needed;
+  }
+
   /** Whether the quorum can no longer be met. Nodes for which `isLost` is true are not expected to answer. */
   impossible(isLost?: (node: NodeId) => boolean): boolean {
     return this.possible(isLost) < this.#needed;

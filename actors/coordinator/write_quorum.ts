@@ -23,7 +23,7 @@ import type { NodeId } from "../objects/ids.ts";
 import type { Failure, FailureCode } from "./coordinator_protocol.ts";
 import type { QuorumOptions } from "./read_quorum.ts";
 
-export type WriteFailure = Required<Omit<Failure, "ok">>;
+export type WriteFailure = Required<Omit<Failure, "ok" | "isLate">>;
 
 /** The failure that is reported for a write whose deadline has passed. The write may have happened all the same. */
 export function expiry(answered: number, needed: number): WriteFailure {

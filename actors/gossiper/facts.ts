@@ -8,14 +8,13 @@ import {
   name,
   noneAs,
   sentence,
-  since,
   struct,
   u16,
   u32,
   u64,
   u8,
 } from "../runtime/binary.ts";
-import { ADDED, type Version } from "../runtime/protocol_version.ts";
+import type { Version } from "../runtime/protocol_version.ts";
 
 export const processStart = struct({
   /** Counts the starts of the node's process, from 1. The node saves this number in its journal. */
@@ -65,7 +64,7 @@ export interface NodeFacts extends Facts {
 const place = struct({
   /** The address at which the member is reached, `host:port`. */
   address: name,
-  zone: since(ADDED.zones, name, ""),
+  zone: name,
 });
 /** The address and the failure zone of a member. */
 export type Place = LaidOut<typeof place>;
@@ -73,7 +72,7 @@ export type Place = LaidOut<typeof place>;
 /** A node's report about itself and its cluster. Clients get it after the handshake, and again whenever it changes. */
 export const about = struct({
   members: array(u16, place),
-  clusterId: since(ADDED.cluster, hex(16), null),
+  clusterId: hex(16),
   /** Why this node cannot serve requests for keys now, in words; null if it can. */
   refusing: noneAs(sentence, null, ""),
 });

@@ -65,7 +65,7 @@ class Lead {
   readonly #begun = new Recent<RequestId, true>(LIMITS.recentRequests);
 
   constructor(readonly options: LeadOptions, readonly context: ActorContext<LeadProtocol>) {
-    this.coordinator = new CoordinatorClient(context);
+    this.coordinator = new CoordinatorClient(context, { isStrict: true });
   }
 
   /** Forwards a read-modify-write change to the first reachable owner of the key, which may be this node. */

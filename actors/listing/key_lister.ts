@@ -241,6 +241,7 @@ class KeyLister {
 
   async #tryToRead({ partition, range, most }: ReadTask): Promise<Part<Found> | Failure> {
     const { core, r, conflicts, wallMs } = this.options;
+    const begunMs = wallMs(); // expiry is judged at the time when the read begins, as for a single key
     const ring = this.options.ring();
     if (partition >= ring.partitions) return NOTHING;
     const owners = preferenceList(ring, partition).map(({ id }) => id);
@@ -256,7 +257,7 @@ class KeyLister {
     const part = first(core.merged(pages), most);
     const objects = await this.#objectsOf(part, stretch);
     if (objects === null) return shortage(partition, needed - 1, needed, owners.length);
-    return core.existing(part, objects, conflicts, wallMs);
+    return core.existing(part, objects, conflicts, () => begunMs);
   }
 
   /** The order in which the owners are asked: first this node, last those that have failed. */

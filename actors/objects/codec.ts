@@ -4,8 +4,8 @@
  *
  * The encoding is canonical: two objects are equal exactly when their bytes are equal. So replicas can be compared
  * without decoding them. For this reason, and because the bytes may come from a damaged disk or a faulty peer,
- * {@link decodeObject} accepts only what {@link encodeObject} writes, or wrote in version 1. It does not check the
- * values themselves. `verifyValues` does that, with the CRC-32C that is stored beside each value.
+ * {@link decodeObject} accepts only what {@link encodeObject} writes. It does not check the values themselves.
+ * `verifyValues` does that, with the CRC-32C that is stored beside each value.
  *
  * Every request runs this code, so it avoids slow calls. Creating a view of the 16 bytes of an id takes 40 ns, and
  * converting them to a hex string takes 45 ns. So `layout.ts` caches the strings of recent actor ids. Small encodings
@@ -13,19 +13,17 @@
  */
 
 import { ByteReader } from "../runtime/byte_reader.ts";
-import { concatBytes, putU16, putU32, putU64, u16At, u64At } from "../runtime/bytes.ts";
+import { putU16, putU32, putU64 } from "../runtime/bytes.ts";
 import { LIMITS } from "../runtime/limits.ts";
 import { Slab } from "../runtime/slab.ts";
 import {
   actorAt,
   AGED,
-  ALSO,
-  CLOCK_AT,
-  CLOCK_ENTRY_BYTES,
   EXPIRES,
   ID_BYTES,
   putActor,
   putId,
+  REPLACING,
   SIBLING_BYTES,
   SIBLING_FLAGS,
   TALLIED,
@@ -33,15 +31,11 @@ import {
   TYPED,
   VERSION,
 } from "./layout.ts";
-import { type Clock, compareDots, type Dot, isCounter } from "./version_vector.ts";
-import { ENTRY_BYTES, faultOf, NONE, withWrites } from "./replaced.ts";
+import { type Clock, type Dot, isCounter } from "./version_vector.ts";
 import { isContentType, type Sibling, sizeBytes, type StoredObject } from "./object.ts";
 import type { ActorId, EncodedObject } from "./ids.ts";
 import { isTally } from "./tally_codec.ts";
 
-/** Version 1 of the encoding, which is still read. It stores the request ids of overwritten writes unhashed. */
-const LONG_VERSION = 1;
-const LONG_ENTRY_BYTES = 8 + ID_BYTES;
 const slab = new Slab(64 * 1024, 4 * 1024);
 
 /** Thrown when bytes are not the encoding of an object. */
@@ -51,7 +45,7 @@ export class ObjectFormatError extends Error {
 
 /** Encodes an object. Small encodings share a buffer, so copy the bytes if they are kept for a long time. */
 export function encodeObject(object: StoredObject): EncodedObject {
-  const { clock, siblings, replaced } = object;
+  const { clock, siblings } = object;
   if (clock.length > 0xffff) {
     throw new RangeError(`cannot encode a version vector with ${clock.length} entries: the limit is 65535`);
   }
@@ -62,13 +56,11 @@ export function encodeObject(object: StoredObject): EncodedObject {
     at = putActor(bytes, at, actor);
     at = putU64(bytes, at, counter);
   }
-  at = putU16(bytes, at, replaced.length / ENTRY_BYTES);
-  bytes.set(replaced, at);
-  at = putU32(bytes, at + replaced.length, siblings.length);
+  at = putU32(bytes, at, siblings.length);
   let actorIndex = 0;
   for (const sibling of siblings) {
     while (clock[actorIndex]!.actor !== sibling.dot.actor) actorIndex++;
-    at = putSibling(bytes, at, sibling, actorIndex, clock);
+    at = putSibling(bytes, at, sibling, actorIndex);
   }
   return bytes;
 }
@@ -78,7 +70,6 @@ function putSibling(
   start: number,
   sibling: Sibling,
   actorIndex: number,
-  clock: Clock,
 ): number {
   let at = putU64(bytes, putU16(bytes, start, actorIndex), sibling.dot.counter);
   const flags = flagsOf(sibling);
@@ -87,21 +78,21 @@ function putSibling(
   at = putU64(bytes, at, sibling.wallMs);
   at = putU32(bytes, at, sibling.value.length);
   at = putId(bytes, at, sibling.requestId);
-  if (flags > TOMBSTONE) at = putOptions(bytes, at, sibling, clock);
+  if (flags > TOMBSTONE) at = putOptions(bytes, at, sibling);
   bytes.set(sibling.value, at);
   return at + sibling.value.length;
 }
 
-function flagsOf({ tombstone, also, expiresMs, contentType, ageMs, tally }: Sibling): number {
-  return (tombstone ? TOMBSTONE : 0) | (also === undefined ? 0 : ALSO) |
+function flagsOf({ tombstone, replacedMs, expiresMs, contentType, ageMs, tally }: Sibling): number {
+  return (tombstone ? TOMBSTONE : 0) | (replacedMs === undefined ? 0 : REPLACING) |
     (expiresMs === undefined ? 0 : EXPIRES) | (contentType === undefined ? 0 : TYPED) |
     (ageMs === undefined ? 0 : AGED) | (tally === undefined ? 0 : TALLIED);
 }
 
 /** Writes the optional fields of a sibling. */
-function putOptions(bytes: Uint8Array, start: number, sibling: Sibling, clock: Clock): number {
-  const { also, expiresMs, contentType, ageMs, tally } = sibling;
-  let at = also === undefined ? start : putDots(bytes, start, also, clock);
+function putOptions(bytes: Uint8Array, start: number, sibling: Sibling): number {
+  const { replacedMs, expiresMs, contentType, ageMs, tally } = sibling;
+  let at = replacedMs === undefined ? start : putU64(bytes, start, replacedMs);
   if (expiresMs !== undefined) at = putU64(bytes, at, expiresMs);
   if (contentType !== undefined) {
     bytes[at++] = contentType.length;
@@ -116,34 +107,19 @@ function putOptions(bytes: Uint8Array, start: number, sibling: Sibling, clock: C
   return at;
 }
 
-function putDots(bytes: Uint8Array, start: number, dots: readonly Dot[], clock: Clock): number {
-  let at = putU16(bytes, start, dots.length);
-  for (const { actor, counter } of dots) {
-    const index = clock.findIndex((entry) => entry.actor === actor);
-    at = putU64(bytes, putU16(bytes, at, index), counter);
-  }
-  return at;
-}
-
 /**
- * Decodes an object of this version of the encoding, or of version 1. Its values are views of the bytes, not copies.
+ * Decodes an object. Its values are views of the bytes, not copies.
  *
  * @throws {ObjectFormatError} when the bytes are not a valid encoding of an object.
  */
-export function decodeObject(record: EncodedObject): StoredObject {
-  const bytes = inThisVersion(record);
+export function decodeObject(bytes: EncodedObject): StoredObject {
   const reader = new ObjectReader(bytes);
   const version = reader.u8();
   if (version !== VERSION) {
     throw new ObjectFormatError(`the object has format ${version}, and this release reads format ${VERSION}`);
   }
   const clock = readClock(reader);
-  const writes = reader.u16();
-  const replaced = writes === 0 ? NONE : reader.view(writes * ENTRY_BYTES);
-  const fault = faultOf(replaced);
-  if (fault !== null) throw new ObjectFormatError(fault);
   const count = reader.u32();
-  if (count === 0) throw new ObjectFormatError("the object has no siblings");
   if (count * SIBLING_BYTES > reader.left) {
     throw new ObjectFormatError("the object is too short for its number of siblings");
   }
@@ -164,32 +140,7 @@ export function decodeObject(record: EncodedObject): StoredObject {
     lastIndex = actorIndex;
   }
   reader.done();
-  return { clock, siblings, replaced };
-}
-
-/**
- * Converts an encoded object from format version 1 to the current version. Returns the bytes unchanged if they have
- * another version or are truncated.
- */
-export function inThisVersion(record: EncodedObject): EncodedObject {
-  if (record[0] !== LONG_VERSION) return record;
-  const listAt = CLOCK_AT + CLOCK_ENTRY_BYTES * u16At(record, 1);
-  const count = u16At(record, listAt);
-  const end = listAt + 2 + count * LONG_ENTRY_BYTES;
-  if (record.length < end) return record;
-  const writes = Array.from({ length: count }, (_, n) => {
-    const at = listAt + 2 + n * LONG_ENTRY_BYTES;
-    return { wallMs: u64At(record, at), requestId: record.subarray(at + 8, at + LONG_ENTRY_BYTES).toHex() };
-  });
-  const list = withWrites(NONE, writes);
-  const entries = list.length / ENTRY_BYTES;
-  return concatBytes(
-    Uint8Array.of(VERSION),
-    record.subarray(1, listAt),
-    Uint8Array.of(entries >>> 8, entries),
-    list,
-    record.subarray(end),
-  );
+  return { clock, siblings };
 }
 
 function readClock(reader: ObjectReader): Clock {
@@ -225,7 +176,7 @@ function readSibling(reader: ObjectReader, clock: Clock, actorIndex: number): Si
     return { dot, requestId, tombstone, value: reader.view(valueBytes), crc32c, wallMs };
   }
   const options = {
-    ...(flags & ALSO && { also: readAlso(reader, clock, dot) }),
+    ...(flags & REPLACING && { replacedMs: reader.u64() }),
     ...(flags & EXPIRES && { expiresMs: reader.u64() }),
     ...(flags & TYPED && { contentType: reader.contentType() }),
     ...(flags & AGED && { ageMs: reader.u64() }),
@@ -251,28 +202,6 @@ function readDot(reader: ObjectReader, clock: Clock, actorIndex: number): Dot {
   }
   // If the version's id equals its actor's entry in the version vector, reuse that entry object to save memory.
   return counter === entry.counter ? entry : { actor: entry.actor, counter };
-}
-
-/**
- * Reads the additional ids (dots) of a version that was created more than once, because its write was retried. The list
- * is never empty. Its ids are in ascending order, and all greater than the version's main id `dot`.
- */
-function readAlso(reader: ObjectReader, clock: Clock, dot: Dot): Dot[] {
-  const also: Dot[] = [];
-  const count = reader.u16();
-  let previous = dot;
-  while (also.length < count) {
-    const next = readDot(reader, clock, reader.u16());
-    if (compareDots(previous, next) >= 0) {
-      throw new ObjectFormatError("the version ids of a sibling are not sorted");
-    }
-    also.push(next);
-    previous = next;
-  }
-  if (also.length === 0) {
-    throw new ObjectFormatError("a sibling is marked as having several version ids, but has only one");
-  }
-  return also;
 }
 
 /** Reads the fields of an encoded object. Throws an {@link ObjectFormatError} if a field is not valid. */

@@ -9,10 +9,17 @@
  * reader gets only the newest: the one with the latest creation time, by the clock of the node that created it, or at
  * equal times the one whose version has the greater name (dot). Merging does not depend on the policy. So replicas
  * become equal whatever their wall clocks say, and a change of the policy loses no stored data.
+ *
+ * Expiry follows three rules, which are the same at all ports:
+ *  - A value that has expired, and its tombstone, hide no sibling (except as the newest one of `last-write-wins`). So
+ *    a change of the expiry time that the expirer has missed keeps the value alive.
+ *  - Of concurrent changes of one value's expiry time, the latest expiry time counts.
+ *  - A change of the expiry time writes no new value. If a concurrent write has replaced the value, the change is void.
  */
 
 import { type Clock, compareDots, join } from "./version_vector.ts";
 import type { Seen } from "./context.ts";
+import { isDeleted } from "./history.ts";
 import { hasSeen, type Sibling, type SiblingValue, type StoredObject, valueOf } from "./object.ts";
 import { ageOf, counted, hasTally } from "./tally.ts";
 
@@ -41,8 +48,8 @@ export interface Shown {
   /** The values, sorted by version id (actor id, then counter). */
   readonly values: readonly SiblingValue[];
   /**
-   * The write time of the newest deleted or expired sibling; absent if there is none. Clients that expect a single
-   * value, such as Redis clients, see the key as deleted unless one of the `values` was written after this time.
+   * The time of the newest delete among the siblings; absent if there is none. Clients that expect a single value,
+   * such as Redis clients, see the key as deleted if all `values` were written before this time.
    */
   readonly goneMs?: number;
 }
@@ -57,21 +64,46 @@ export function shownValues(
   object: StoredObject,
   wallMs: () => number | null,
 ): Shown {
-  let { siblings } = object;
-  const nowMs = siblings.some(canExpire) ? wallMs() ?? -Infinity : -Infinity;
-  if (siblings.some(hasTally)) siblings = [counted(siblings, nowMs)];
-  else if (policy === "last-write-wins" && siblings.length > 1) {
+  const nowMs = object.siblings.some(canExpire) ? wallMs() ?? -Infinity : -Infinity;
+  let siblings = effective(object, nowMs);
+  if (policy === "last-write-wins" && siblings.length > 1) {
     siblings = [siblings.reduce((a, b) => isYounger(b, a) ? b : a)];
   }
   const values: SiblingValue[] = [];
   let goneMs = -1;
   for (const sibling of siblings) {
     const { tombstone, expiresMs } = sibling;
-    const isGone = tombstone || expiresMs !== undefined && expiresMs <= nowMs;
-    if (isGone) goneMs = Math.max(goneMs, ageOf(sibling));
-    else values.push(valueOf(sibling));
+    if (tombstone && expiresMs === undefined) goneMs = Math.max(goneMs, ageOf(sibling));
+    else if (!tombstone && (expiresMs ?? Infinity) > nowMs) values.push(valueOf(sibling));
   }
   return goneMs < 0 ? { values } : { values, goneMs };
+}
+
+/**
+ * When all values of an object have expired, in milliseconds since the Unix epoch. Infinity if one never expires, or if
+ * the object has only tombstones. 0 if it holds only values that no reader gets.
+ */
+export function expiresAt(object: StoredObject): number {
+  if (isDeleted(object)) return Infinity;
+  let lastMs = 0;
+  for (const { tombstone, expiresMs } of effective(object, Infinity)) {
+    if (!tombstone) lastMs = Math.max(lastMs, expiresMs ?? Infinity);
+  }
+  return lastMs;
+}
+
+/** The siblings that decide what readers get at `nowMs`. A counter has one. Void changes of expiry are left out. */
+function effective({ siblings }: StoredObject, nowMs: number): readonly Sibling[] {
+  if (siblings.some(hasTally)) return [counted(siblings, nowMs)];
+  return siblings.length < 2 ? siblings : siblings.filter((one) => !siblings.some((by) => voids(by, one)));
+}
+
+/** Whether `change` only changed when a value expires, and `by` has replaced that value or keeps it for longer. */
+function voids(by: Sibling, change: Sibling): boolean {
+  const { ageMs, tombstone, crc32c } = change;
+  if (ageMs === undefined || tombstone) return false;
+  if (by.replacedMs === ageMs && ageOf(by) > ageMs) return true;
+  return by.ageMs === ageMs && !by.tombstone && by.crc32c === crc32c && isYounger(by, change);
 }
 
 /** Whether a version has an expiry time. */
@@ -80,17 +112,19 @@ export function canExpire({ expiresMs }: Sibling): boolean {
 }
 
 function isYounger(a: Sibling, b: Sibling): boolean {
-  return (ageOf(a) - ageOf(b) || compareDots(a.dot, b.dot)) > 0;
+  if (ageOf(a) !== ageOf(b)) return ageOf(a) > ageOf(b);
+  if (a.expiresMs !== b.expiresMs) return (a.expiresMs ?? Infinity) > (b.expiresMs ?? Infinity);
+  return compareDots(a.dot, b.dot) > 0;
 }
 
 /**
  * Returns the most recently written value, for a reader that expects only one. A tie goes to the value that expires
- * last. Returns null if the key does not exist, or if its most recent value was deleted or has expired.
+ * last. Returns null if the key does not exist, or if it was deleted after that value was written.
  */
 export function youngest({ values, goneMs = -1 }: Shown): SiblingValue | null {
   let found: SiblingValue | null = null;
   for (const one of values) {
-    if (one.writtenMs <= goneMs) continue;
+    if (one.writtenMs < goneMs) continue;
     const order = found === null ? 1 : one.writtenMs - found.writtenMs;
     if (order > 0 || order === 0 && (one.expiresMs ?? Infinity) > (found!.expiresMs ?? Infinity)) found = one;
   }

@@ -9,11 +9,11 @@
 
 import type { Random } from "../runtime/environment.ts";
 import { type Clock, counterOf, type Dot } from "./version_vector.ts";
-import type { ActorId, NodeId } from "./ids.ts";
+import { type ActorId, type NodeId, STORE_PREFIX } from "./ids.ts";
 
 /** Returns a new random actor id: the id under which a store creates versions. */
 export function newActorId(random: Random, _node: NodeId): ActorId {
-  return random.bytes(16).toHex();
+  return STORE_PREFIX + random.bytes(15).toHex();
 }
 
 /** Issues a unique id for each new version that a store creates. The id is a dot: a pair (actor id, counter). */

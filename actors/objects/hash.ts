@@ -13,7 +13,6 @@
 import { putU32, u16At, u32At } from "../runtime/bytes.ts";
 import { crc32c } from "../runtime/crc32c.ts";
 import { murmur3 } from "../runtime/murmur3.ts";
-import { inThisVersion } from "./codec.ts";
 import {
   CLOCK_AT,
   CLOCK_ENTRY_BYTES,
@@ -23,7 +22,6 @@ import {
   TOMBSTONE,
   valueAt,
 } from "./layout.ts";
-import { ENTRY_BYTES } from "./replaced.ts";
 import type { EncodedObject } from "./ids.ts";
 
 /** A hash of 64 bits, as two unsigned numbers: `low` is calculated with Murmur3, and `high` with CRC-32C. */
@@ -39,13 +37,11 @@ const LOW_SEED = 0x5bd1_e995;
 const HIGH_SEED = 0x1b87_3593;
 
 /** The hash of a key and of the encoded object under it. Bytes that are not a valid object get a hash, too. */
-export function objectHash(key: Uint8Array, stored: EncodedObject): ObjectHash {
-  const record = inThisVersion(stored);
+export function objectHash(key: Uint8Array, record: EncodedObject): ObjectHash {
   let low = murmur3(key, LOW_SEED);
   let high = murmur3(key, HIGH_SEED);
   let from = 0;
   let at = CLOCK_AT + CLOCK_ENTRY_BYTES * u16At(record, 1);
-  at += 2 + ENTRY_BYTES * u16At(record, at);
   let siblings = u32At(record, at);
   at += 4;
   for (; siblings > 0 && at < record.length; siblings--) {

@@ -1,7 +1,7 @@
 /**
- * The history of an object is the data that is needed only to recognise older copies of the object: tombstones, the
- * list of replaced requests, and the clock entries of actors that wrote none of the siblings. If it were never removed,
- * it would grow larger than the values.
+ * The history of an object is the data that is needed only to recognise older copies of the object: tombstones, and
+ * the clock entries of actors that wrote none of the siblings. Retry markers are such entries, too. If the history were
+ * never removed, it would grow larger than the values.
  *
  * The history can be removed when no node holds an older copy any more. `actors/repair/collector.ts` explains how the
  * members find that out. A client may still have a context with a removed clock entry. That context stays valid,
@@ -15,7 +15,6 @@ import { counterOf } from "./version_vector.ts";
 import type { ActorId } from "./ids.ts";
 import type { StoredObject } from "./object.ts";
 import { CLOCK_ENTRY_BYTES } from "./layout.ts";
-import { ENTRY_BYTES, NONE, without } from "./replaced.ts";
 import { hasTally, shortened, tallyEntries } from "./tally.ts";
 
 /** The minimum number of obsolete metadata entries for which it is worth rewriting an object to remove them. */
@@ -35,42 +34,39 @@ export function isDeleted({ siblings }: Pick<StoredObject, "siblings">): boolean
 
 /**
  * Whether an object has enough obsolete metadata to be worth a rewrite: at least `least` entries, which are not tiny
- * compared to the values. Entries are the ids of overwritten writes, unused version vector entries, and the increments
- * of a counter. Always false for a deleted key.
+ * compared to the values. Entries are unused version vector entries, and the increments of a counter.
+ * Always false for a deleted key.
  */
 export function hasLongHistory(object: StoredObject, least: number = LONG): boolean {
-  const { clock, siblings, replaced } = object;
-  const writes = replaced.length / ENTRY_BYTES + (siblings.length === 1 ? tallyEntries(siblings[0]!) : 0);
-  if (writes + clock.length < least || isDeleted(object)) return false;
+  const { clock, siblings } = object;
+  const increments = siblings.length === 1 ? tallyEntries(siblings[0]!) : 0;
+  if (increments + clock.length < least || isDeleted(object)) return false;
   const clockEntries = clock.length - writersOf(object).size;
-  if (writes + clockEntries < least) return false;
-  const historyBytes = ENTRY_BYTES * writes + CLOCK_ENTRY_BYTES * clockEntries;
+  if (increments + clockEntries < least) return false;
+  const historyBytes = CLOCK_ENTRY_BYTES * (increments + clockEntries);
   const valueBytes = siblings.reduce((sum, { value }) => sum + value.length, 0);
   return valueBytes <= MOST_TIMES * historyBytes || clockEntries >= MANY_CLOCK_ENTRIES;
 }
 
 /**
- * Returns the object without the ids of overwritten writes and without unused version vector entries. Also compacts a
- * counter's list of increments. Returns null if the object has only tombstones.
+ * Returns the object without unused version vector entries. Also compacts a counter's list of increments.
+ * Returns null if the object has only tombstones.
  */
 export function withoutHistory(object: StoredObject): StoredObject | null {
   if (isDeleted(object)) return null;
   const writers = writersOf(object);
   const { clock, siblings: [first, ...others] } = object;
   const siblings = others.length === 0 && hasTally(first!) ? [shortened(first!)] : object.siblings;
-  return { clock: clock.filter(({ actor }) => writers.has(actor)), siblings, replaced: NONE };
+  return { clock: clock.filter(({ actor }) => writers.has(actor)), siblings };
 }
 
-/** An object's obsolete metadata: version vector entries that no sibling uses, and the ids of overwritten writes. */
-export type History = Pick<StoredObject, "clock" | "replaced">;
+/** An object's obsolete metadata: version vector entries that no sibling uses. */
+export type History = Pick<StoredObject, "clock">;
 
-/** Returns a copy of the object's {@link History}. Keeping the copy does not keep the object's bytes in memory. */
+/** Returns the object's {@link History}. */
 export function historyOf(object: StoredObject): History {
   const writers = writersOf(object);
-  return {
-    clock: object.clock.filter(({ actor }) => !writers.has(actor)),
-    replaced: object.replaced.slice(),
-  };
+  return { clock: object.clock.filter(({ actor }) => !writers.has(actor)) };
 }
 
 /**
@@ -82,17 +78,10 @@ export function withoutOldHistory(object: StoredObject, old: History): StoredObj
   const clock = object.clock.filter(({ actor, counter }) =>
     counter > counterOf(old.clock, actor) || writers.has(actor)
   );
-  const replaced = without(object.replaced, old.replaced);
-  const isSame = replaced === object.replaced && clock.length === object.clock.length;
-  return isSame ? object : { ...object, clock, replaced };
+  return clock.length === object.clock.length ? object : { ...object, clock };
 }
 
 /** The ids of the actors that wrote the object's current versions (its siblings). */
 function writersOf({ siblings }: StoredObject): ReadonlySet<ActorId> {
-  const writers = new Set<ActorId>();
-  for (const { dot, also } of siblings) {
-    writers.add(dot.actor);
-    also?.forEach(({ actor }) => writers.add(actor));
-  }
-  return writers;
+  return new Set(siblings.map(({ dot }) => dot.actor));
 }

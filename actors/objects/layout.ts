@@ -3,11 +3,11 @@
  * "Object", explains it.
  */
 
-import { u16At, u32At } from "../runtime/bytes.ts";
+import { u32At } from "../runtime/bytes.ts";
 import type { ActorId, RequestId } from "./ids.ts";
 
 /** The version of the encoding. It is the first byte of an object. */
-export const VERSION = 2;
+export const VERSION = 3;
 
 export const ID_BYTES = 16;
 const ID_DIGITS = 2 * ID_BYTES;
@@ -16,8 +16,8 @@ const ID_DIGITS = 2 * ID_BYTES;
 export const CLOCK_AT = 3;
 /** Bytes of an entry of a version vector: actor id and counter. */
 export const CLOCK_ENTRY_BYTES: number = ID_BYTES + 8;
-/** Bytes of an object without its three lists: clock entries, request ids of overwritten writes, and siblings. */
-export const OBJECT_BYTES: number = CLOCK_AT + 2 + 4;
+/** Bytes of an object without its clock entries and its siblings. */
+export const OBJECT_BYTES: number = CLOCK_AT + 4;
 
 // Positions of the fields in a sibling.
 export const FLAGS_AT = 10;
@@ -33,9 +33,8 @@ export const SIBLING_BYTES: number = REQUEST_AT + ID_BYTES;
 
 // Flags of a sibling. Each flag except `TOMBSTONE` says that an optional field follows.
 export const TOMBSTONE = 1;
-/** Flag: the write was retried and got extra version ids. Their count (two bytes) and the ids follow. */
-export const ALSO = 2;
-export const ALSO_BYTES = 10;
+/** Flag of a sibling: an optional field holds the time at which the youngest replaced value was written. */
+export const REPLACING = 2;
 /** Flag of a sibling: an optional field holds the time at which the value expires. */
 export const EXPIRES = 4;
 /** Flag of a sibling: an optional field holds the content type, after its length (one byte). */
@@ -45,11 +44,11 @@ export const AGED = 16;
 /** Flag of a sibling: an optional field holds the increments of a counter, after their length (four bytes). */
 export const TALLIED = 32;
 export const TIME_BYTES = 8;
-export const SIBLING_FLAGS: number = TOMBSTONE | ALSO | EXPIRES | TYPED | AGED | TALLIED;
+export const SIBLING_FLAGS: number = TOMBSTONE | REPLACING | EXPIRES | TYPED | AGED | TALLIED;
 
 /** Returns the position of a sibling's value. `at` is the position of its optional fields. */
 export function valueAt(bytes: Uint8Array, at: number, flags: number): number {
-  if (flags & ALSO) at += 2 + ALSO_BYTES * u16At(bytes, at);
+  if (flags & REPLACING) at += TIME_BYTES;
   if (flags & EXPIRES) at += TIME_BYTES;
   if (flags & TYPED) at += 1 + bytes[at]!;
   if (flags & AGED) at += TIME_BYTES;

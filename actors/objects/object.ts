@@ -33,38 +33,37 @@
  * Deletes: a delete creates a tombstone, which is a version like any other. Without it, replicas could not tell that
  * the old value was replaced.
  *
- * Retries: if a coordinator does not answer, the client sends the write to another coordinator with the same request
- * id. So one write may get two dots. Therefore each sibling carries its request id, and the object has a list of the
- * request ids of replaced writes:
- *  - Siblings with the same request id are merged into one, which has all their dots and is named by the smallest. A
- *    new write replaces this sibling if its writer has seen any of the dots, because a replica may know only one.
- *  - A sibling whose request id is in the list is a late retry of a replaced write, and is removed.
- * The list belongs to the object, not to the sibling that replaced the writes, because that sibling may itself be
- * replaced before it has reached all replicas.
- *
- * The list has a maximum length (`LIMITS.replacedRequests`), and is removed when no node has an older copy of the
- * object (`history.ts`). If a retry arrives after its id was removed from the list, its value becomes a sibling. So
- * clients may see an old value again, but no value is lost.
- *
- * Known fault: these rules assume that all attempts of a write have the same context. But each attempt of a `set` reads
- * a new one. So two writes can replace each other, and then both are removed (`object_test.ts`, "known fault").
+ * Re-sent writes: if a coordinator does not answer, the sender cannot know whether it has created a version. So the
+ * sender makes another attempt with the same request id, and one write could become two siblings. To prevent that, only
+ * the first attempt gets a dot of the store. A re-sent attempt gets the dot (request id, number of the attempt). This
+ * entry of the clock is the retry marker. It replaces all earlier attempts:
+ *  - earlier re-sent attempts, because their dots have the same actor and a lower number;
+ *  - the first attempt, because a sibling is dropped if its request id has a marker ({@link isAbandoned}).
+ * A marker is forgotten like every other clock entry (`history.ts`). The marker alone does not keep a `set` from losing
+ * writes: `actors/coordinator/attempts.ts` explains why each attempt also has a lease.
  */
 
 import { crc32c } from "../runtime/crc32c.ts";
 import { LIMITS } from "../runtime/limits.ts";
-import { type Clock, compareDots, covers, type Dot, EMPTY_CLOCK, join, withDot } from "./version_vector.ts";
+import {
+  type Clock,
+  compareDots,
+  counterOf,
+  covers,
+  type Dot,
+  EMPTY_CLOCK,
+  join,
+  withDot,
+} from "./version_vector.ts";
 import type { Seen } from "./context.ts";
 import type { RequestId } from "./ids.ts";
-import { ALSO_BYTES, CLOCK_ENTRY_BYTES, OBJECT_BYTES, SIBLING_BYTES, TIME_BYTES } from "./layout.ts";
-import { has, newestMs, NONE, type Replaced, withWrites } from "./replaced.ts";
-import { ageOf, countedVersionOf, hasTally, seenTally, versionOf } from "./tally.ts";
+import { CLOCK_ENTRY_BYTES, OBJECT_BYTES, SIBLING_BYTES, TIME_BYTES } from "./layout.ts";
+import { ageOf, countedVersionOf, hasTally, seenTally, tallyAfter, versionOf } from "./tally.ts";
 
 /** One version of a key. Its unique id is `dot`: on all replicas, versions with the same id have the same value. */
 export interface Sibling {
-  /** The id of the version. If retries of the write created several ids, this is the smallest one. */
+  /** The id of the version. */
   readonly dot: Dot;
-  /** More ids of this version, sorted. Only present if its write was retried, and several attempts each got an id. */
-  readonly also?: readonly Dot[];
   /** The id of the client write that created the version. */
   readonly requestId: RequestId;
   /** Whether the version is a delete. */
@@ -76,7 +75,7 @@ export interface Sibling {
   /**
    * When the version was created, in milliseconds since the Unix epoch, by the coordinator's wall clock. The time is
    * raised if necessary, so that it is later than every version of the key that the coordinator knew. The policy
-   * `last-write-wins` uses it to pick the newest value. It also orders the list of replaced writes.
+   * `last-write-wins` uses it to pick the newest value.
    */
   readonly wallMs: number;
   /** When the value expires, if ever: milliseconds since the Unix epoch, by the time that the members agree on. */
@@ -85,6 +84,11 @@ export interface Sibling {
   readonly contentType?: string;
   /** When the value was first written. Only set if this version just changed the expiry or deleted an expired value. */
   readonly ageMs?: number;
+  /**
+   * When the youngest value that this version replaced was written. Only set for a tombstone and for a value that
+   * expires. It shows that a concurrent change of that value's expiry time came too late (`conflicts.ts`).
+   */
+  readonly replacedMs?: number;
   /** The increments that are added to the value of a counter, as `tally_codec.ts` encodes them. */
   readonly tally?: Uint8Array;
 }
@@ -93,14 +97,14 @@ export interface Sibling {
 export interface StoredObject {
   /** The version vector of the object. It includes all siblings, and all versions that are known to be replaced. */
   readonly clock: Clock;
-  /** The current versions of the key, sorted by version id ({@link Sibling.dot}). There is at least one. */
+  /** The current versions of the key, sorted by {@link Sibling.dot}. Without any, the key is deleted. */
   readonly siblings: readonly Sibling[];
-  /** Lists the client writes that were overwritten, to recognise their late retries. Only the newest are kept. */
-  readonly replaced: Replaced;
 }
 
-/** A client write, as input to {@link createVersion}. `dot` is the id for the new version, and must be unused. */
+/** A client write, as input to {@link createVersion}. `dot` is the store's next id, and must be unused. */
 export interface Write extends Pick<Sibling, "dot" | "requestId" | "crc32c" | "wallMs"> {
+  /** The number of this attempt to make the write. 0 or absent: no earlier attempt can have created a version. */
+  readonly attempt?: number | undefined;
   /** The versions that the writer had seen, as a version vector. The write replaces these versions. */
   readonly context: Clock;
   /** The writer's own last write to the key. The writer has seen it, although `context` may not include it. */
@@ -128,18 +132,18 @@ export interface Write extends Pick<Sibling, "dot" | "requestId" | "crc32c" | "w
   readonly nowMs?: number | undefined;
 }
 
-/** The result of {@link createVersion}. `applied` is false if the write changed nothing and created no version. */
+/** The result of {@link createVersion}: the key's new object, and the id of the new version in it. */
 export type VersionOutcome =
-  | { readonly ok: true; readonly applied: boolean; readonly object: StoredObject }
+  | { readonly ok: true; readonly object: StoredObject; readonly dot: Dot }
   | {
     readonly ok: false;
-    readonly code: "too-many-siblings" | "too-large" | "future-dot" | "not-a-number";
+    readonly code: "too-many-siblings" | "too-large" | "future-dot" | "not-a-number" | "superseded";
     readonly message: string;
   };
 
 const NO_BYTES = new Uint8Array(0);
 /** The object of a key that does not exist. */
-const NOTHING: StoredObject = { clock: EMPTY_CLOCK, siblings: [], replaced: NONE };
+const NOTHING: StoredObject = { clock: EMPTY_CLOCK, siblings: [] };
 
 /**
  * Creates a version from a client write and adds it to `local`, the object that the replica holds (null if it holds
@@ -148,7 +152,8 @@ const NOTHING: StoredObject = { clock: EMPTY_CLOCK, siblings: [], replaced: NONE
  * Only this function enforces the limits. It refuses a write only if the write increases the number of siblings, the
  * number of clock entries or the size of the object, and the result exceeds the limit. So clients can still make a
  * large object smaller. The error `future-dot` means that the object or the context already includes the new dot. The
- * store has then forgotten which dots it has used (FAULTS 26, Riak's kv679), and must take a new actor id.
+ * store has then forgotten which dots it has used (FAULTS 26, Riak's kv679), and must take a new actor id. The error
+ * `superseded` means that this attempt or a later one has already created a version.
  *
  * @example
  * ```ts
@@ -171,56 +176,92 @@ const NOTHING: StoredObject = { clock: EMPTY_CLOCK, siblings: [], replaced: NONE
  * ```
  */
 export function createVersion(local: StoredObject | null, write: Write): VersionOutcome {
-  const { clock, siblings, replaced } = local ?? NOTHING;
-  const { dot } = write;
-  if (local !== null && knows(local, write.requestId)) return { ok: true, applied: false, object: local };
-  // A counter's new version copies the increments of the versions that it replaces. So it may replace only versions
-  // that this replica holds. Replacing a version that is stored elsewhere would lose that version's increments.
-  const isCount = write.adds ||
-    write.ageMs !== undefined && write.value !== null && siblings.some(hasTally);
-  const { context, own }: Pick<Write, "context" | "own"> = isCount ? { context: clock } : write;
-  const seen: Seen = own === undefined ? { clock: context } : { clock: context, own };
-  if (covers(clock, dot) || covers(context, dot)) {
-    const message = `the store has used the version number ${dot.counter} of actor ${dot.actor} before`;
+  const held = local ?? NOTHING;
+  const { siblings } = held;
+  const known = join(held.clock, write.context);
+  if (covers(known, write.dot)) {
+    const { counter, actor } = write.dot;
+    const message = `the store has used the version number ${counter} of actor ${actor} before`;
     return { ok: false, code: "future-dot", message };
   }
-  const gone = siblings.filter((sibling) => hasSeen(seen, sibling));
+  if (isSuperseded(write, known, siblings)) {
+    const message = "this attempt of the write, or a later one, has already created a version";
+    return { ok: false, code: "superseded", message };
+  }
+  const named = nameAttempt(write, known);
   const wallMs = Math.min(
     Number.MAX_SAFE_INTEGER,
-    Math.max(0, Math.trunc(write.wallMs), 1 + newestOf(local)),
+    Math.max(0, Math.trunc(write.wallMs), 1 + newestOf(siblings)),
   );
-  const version = isCount
-    ? countedVersionOf(siblings, write, wallMs)
-    : versionOf(write, seenTally(gone, wallMs, write.tally), wallMs);
-  if (version === "gone") return { ok: true, applied: false, object: local! };
-  if (version === "not-a-number") {
+  // A counter's new version copies the increments of the versions that it replaces. So it may replace only versions
+  // that this replica holds. Replacing a version that is stored elsewhere would lose that version's increments.
+  const isCount = write.adds || write.ageMs !== undefined && write.value !== null && siblings.some(hasTally);
+  const count = isCount ? countedVersionOf(siblings, named, wallMs) : null;
+  if (count === "not-a-number") {
     const message = "the value is not a number, or the sum would be too large";
-    return { ok: false, code: version, message };
+    return { ok: false, code: count, message };
   }
+  const { dot } = named;
+  const clock = withDot(count === null ? known : held.clock, dot);
+  const seen: Seen = write.own === undefined
+    ? { clock: write.context }
+    : { clock: write.context, own: write.own };
+  const gone = siblings.filter((one) =>
+    count !== null || hasSeen(seen, one) || one.dot.actor === write.requestId ||
+    isAbandoned(clock, one)
+  );
+  const version = count ??
+    versionOf(named, tallyAfter(gone, write, wallMs), wallMs, replacedMsOf(gone, write));
   const object: StoredObject = {
-    clock: withDot(join(clock, context), dot),
+    clock,
     siblings: gone.length === siblings.length
       ? [version]
       : [...siblings.filter((one) => !gone.includes(one)), version].sort((a, b) => compareDots(a.dot, b.dot)),
-    replaced: withWrites(replaced, gone),
   };
-  return limitExceeded(local ?? NOTHING, object, write.value === null) ?? { ok: true, applied: true, object };
+  return limitExceeded(held, object, write.value === null) ?? { ok: true, object, dot };
 }
 
-/** Returns all version ids of a sibling. A sibling has several ids if its write was retried. */
-export function dotsOf({ dot, also }: Sibling): readonly Dot[] {
-  return also === undefined ? [dot] : [dot, ...also];
+/** Whether a sibling is the first attempt of a write that was re-sent: the clock has a retry marker for its request. */
+export function isAbandoned(clock: Clock, { dot, requestId }: Sibling): boolean {
+  return requestId !== dot.actor && counterOf(clock, requestId) > 0;
 }
 
-/** Whether the version vector includes this sibling. If retries gave the sibling several ids, any one is enough. */
-export function coversAny(clock: Clock, { dot, also }: Sibling): boolean {
-  return covers(clock, dot) || also !== undefined && also.some((other) => covers(clock, other));
+/** Whether this attempt of a write, or a later one, has already created a version. */
+function isSuperseded(
+  { requestId, attempt = 0 }: Write,
+  known: Clock,
+  siblings: readonly Sibling[],
+): boolean {
+  if (counterOf(known, requestId) >= Math.max(1, attempt)) return true;
+  return attempt === 0 && siblings.some((sibling) => sibling.requestId === requestId);
 }
 
-/** Whether a client has seen this sibling. If retries gave the sibling several version ids, any one is enough. */
-export function hasSeen({ clock, own }: Seen, sibling: Sibling): boolean {
-  return coversAny(clock, sibling) ||
-    own !== undefined && dotsOf(sibling).some((dot) => compareDots(dot, own) === 0);
+/**
+ * Gives a re-sent attempt its retry marker as its dot. If the clock has no room for more markers, the attempt counts as
+ * a write of its own, under the store's id. An earlier attempt may then stay as a sibling, but nothing is lost.
+ */
+function nameAttempt(write: Write, known: Clock): Write {
+  const { requestId, attempt = 0, dot } = write;
+  if (attempt === 0) return write;
+  if (known.length >= LIMITS.markedClockEntries) return { ...write, requestId: dot.actor };
+  return { ...write, dot: { actor: requestId, counter: attempt } };
+}
+
+/** Computes {@link Sibling.replacedMs} for the version of a write that replaces the siblings `gone`. */
+function replacedMsOf(gone: readonly Sibling[], { value, expiresMs, ageMs }: Write): number | undefined {
+  if (value !== null && expiresMs === undefined) return undefined;
+  let latestMs = -1;
+  for (const one of gone) {
+    // A change of the expiry time replaces no value, and a client's tombstone is no value. Both pass the time on.
+    const isPassedOn = ageMs !== undefined || one.tombstone && one.expiresMs === undefined;
+    latestMs = Math.max(latestMs, isPassedOn ? one.replacedMs ?? -1 : ageOf(one));
+  }
+  return latestMs < 0 ? undefined : latestMs;
+}
+
+/** Whether a client has seen this sibling. */
+export function hasSeen({ clock, own }: Seen, { dot }: Sibling): boolean {
+  return covers(clock, dot) || own !== undefined && compareDots(dot, own) === 0;
 }
 
 /** Returns the versions that a client has seen after it has read this object. */
@@ -229,11 +270,9 @@ export function seenIn({ clock, siblings }: StoredObject): Seen {
   return tally === undefined ? { clock } : { clock, tally };
 }
 
-/** Returns what a client has seen after its write `requestId`: the versions in `before`, and the new version. */
-export function seenAfter(object: StoredObject, before: Seen, requestId: RequestId): Seen {
-  const written = object.siblings.find((sibling) => sibling.requestId === requestId);
-  if (written === undefined) return before; // a newer write has already replaced this write
-  return object.siblings.length === 1 ? seenIn(object) : { ...before, own: written.dot };
+/** Returns what a client has seen after its write: the versions in `before`, and the new version `own`. */
+export function seenAfter(object: StoredObject, before: Seen, own: Dot): Seen {
+  return object.siblings.length === 1 ? seenIn(object) : { ...before, own };
 }
 
 /** Returns the object with a tombstone in place of each value, for readers that need only the versions. */
@@ -242,17 +281,10 @@ export function withoutValues(object: StoredObject): StoredObject {
   return { ...object, siblings };
 }
 
-/** Whether the object contains this client write, as a sibling or in the list of replaced writes. */
-export function knows({ siblings, replaced }: StoredObject, requestId: RequestId): boolean {
-  for (const sibling of siblings) if (sibling.requestId === requestId) return true;
-  return has(replaced, requestId);
-}
-
-/** The creation time of the key's newest version, including overwritten versions. -1 if there is no object. */
-function newestOf(local: StoredObject | null): number {
-  if (local === null) return -1;
-  let newest = newestMs(local.replaced);
-  for (const { wallMs } of local.siblings) newest = Math.max(newest, wallMs);
+/** The creation time of the newest sibling; -1 if there is none. */
+function newestOf(siblings: readonly Sibling[]): number {
+  let newest = -1;
+  for (const { wallMs } of siblings) newest = Math.max(newest, wallMs);
   return newest;
 }
 
@@ -322,10 +354,10 @@ export function verifyValues(object: StoredObject): boolean {
 
 /** The size of the object's encoding (`codec.ts`) in bytes. */
 export function sizeBytes(object: StoredObject): number {
-  let size = OBJECT_BYTES + CLOCK_ENTRY_BYTES * object.clock.length + object.replaced.length;
-  for (const { value, also, expiresMs, contentType, ageMs, tally } of object.siblings) {
+  let size = OBJECT_BYTES + CLOCK_ENTRY_BYTES * object.clock.length;
+  for (const { value, expiresMs, contentType, ageMs, replacedMs, tally } of object.siblings) {
     size += SIBLING_BYTES + value.length;
-    if (also !== undefined) size += 2 + ALSO_BYTES * also.length;
+    if (replacedMs !== undefined) size += TIME_BYTES;
     if (expiresMs !== undefined) size += TIME_BYTES;
     if (contentType !== undefined) size += 1 + contentType.length;
     if (ageMs !== undefined) size += TIME_BYTES;

@@ -20,6 +20,9 @@
  * When the value expires, its increments expire with it. But a replica that never got this value may have accepted
  * increments after the expiry. Then the counter begins again with the increments that only such replicas know.
  *
+ * A change of the expiry time may be concurrent with another one, or with the tombstone of the expired value. Then the
+ * later expiry time counts ({@link outlives}).
+ *
  * A node gets a new actor id at every start, so tallies would grow for ever. To prevent that, all entries are replaced
  * by a single entry with their total when all replicas are equal ({@link shortened}). If an actor without an entry
  * increments the counter, its sum begins at 0. This loses no earlier increment of that actor. The actor's own copy of
@@ -93,13 +96,27 @@ function counterOf(siblings: readonly Sibling[], seen?: Uint8Array): Counter {
   let base: Sibling | null = null;
   let [changedMs, wallMs] = [0, 0];
   for (const sibling of siblings) {
+    wallMs = Math.max(wallMs, sibling.wallMs);
+    const isOutlived = siblings.some((other) => outlives(other, sibling));
+    if (isOutlived && sibling.tombstone) continue; // the value has not expired, so its increments still count
     const tally = sibling.tally === undefined ? null : decodeTally(sibling.tally);
     if (tally !== null) tallies.push(tally);
+    if (isOutlived) continue;
     const changed = changeOf(sibling, tally);
     if (base === null || isYounger(sibling, changed, base, changedMs)) [base, changedMs] = [sibling, changed];
-    wallMs = Math.max(wallMs, sibling.wallMs);
   }
   return { base, changedMs, wallMs, entries: joined(tallies) };
+}
+
+/** Whether `a` has the same value as `b`, but expires later because of a change that `b` does not know. */
+function outlives(a: Sibling, b: Sibling): boolean {
+  if (a.tombstone || a.ageMs !== ageOf(b) || (a.expiresMs ?? Infinity) <= (b.expiresMs ?? Infinity)) {
+    return false;
+  }
+  const changedMs = (one: Sibling) => one.tally && decodeTally(one.tally).changedMs;
+  const aChangedMs = changedMs(a) ?? a.wallMs;
+  // An increment only repeats the expiry time that it has found. If `a` is the change itself, `b` cannot know it.
+  return aChangedMs === a.wallMs || aChangedMs > (changedMs(b) ?? (b.tombstone ? ageOf(b) : b.wallMs));
 }
 
 /**
@@ -165,6 +182,7 @@ export function versionOf(
   { dot, requestId, value, crc32c, expiresMs, contentType, ageMs }: Omit<Write, "context" | "wallMs">,
   tally: Uint8Array | undefined,
   wallMs: number,
+  replacedMs?: number,
 ): Sibling {
   const version: { -readonly [Field in keyof Sibling]: Sibling[Field] } = {
     dot,
@@ -177,29 +195,30 @@ export function versionOf(
   if (expiresMs !== undefined) version.expiresMs = Math.max(0, Math.trunc(expiresMs));
   if (contentType !== undefined) version.contentType = contentType;
   if (ageMs !== undefined && ageMs < wallMs) version.ageMs = ageMs;
+  if (replacedMs !== undefined) version.replacedMs = replacedMs;
   if (tally !== undefined) version.tally = tally;
   return version;
 }
 
 /**
  * Returns a counter's new version after an increment or a change of its expiry time. The version replaces all
- * `siblings`. Returns `gone` for an attempt to change the expiry time of a deleted or expired counter.
+ * `siblings`. Returns null for a change of the expiry time if this replica holds only a tombstone.
  */
 export function countedVersionOf(
   siblings: readonly Sibling[],
   { adds, value, expiresMs, nowMs = -Infinity, dot, requestId }: Omit<Write, "wallMs">,
   wallMs: number,
-): Sibling | "gone" | "not-a-number" {
+): Sibling | null | "not-a-number" {
   let counter = counterAt(siblings, nowMs);
   const { base } = counter;
-  const isExpired = (base?.expiresMs ?? Infinity) <= nowMs;
   const ageMs = base === null ? 0 : ageOf(base);
   if (!adds) {
-    if (isExpired || base!.tombstone && !counter.entries.some(isOpen)) return "gone";
+    // The sender has found the counter alive at R replicas. That counts, even if the old time has passed since.
+    if (base!.tombstone && !counter.entries.some(isOpen)) return null;
     const tally = encodeTally({ changedMs: wallMs, entries: counter.entries });
     return versionOf({ ...valueIn(counter), ageMs, expiresMs, dot, requestId }, tally, wallMs);
   }
-  if (isExpired) {
+  if ((base?.expiresMs ?? Infinity) <= nowMs) {
     const changedMs = Math.max(wallMs, base!.expiresMs! + 1);
     counter = { ...counter, base: null, changedMs, entries: allSeen(counter) };
   }
@@ -237,6 +256,12 @@ export function seenTally(
 ): Uint8Array | undefined {
   if (seen === undefined && !siblings.some(hasTally)) return undefined;
   return encodeTally({ changedMs, entries: allSeen(counterOf(siblings, seen)) });
+}
+
+/** Returns the list of increments for the version that a set, a delete or an expiry creates in place of `gone`. */
+export function tallyAfter(gone: readonly Sibling[], write: Write, wallMs: number): Uint8Array | undefined {
+  const isExpiry = write.value === null && write.ageMs !== undefined;
+  return seenTally(gone, isExpiry ? counterOf(gone).changedMs : wallMs, write.tally);
 }
 
 function allSeen(counter: Counter): TallyEntry[] {

@@ -1,19 +1,22 @@
 /**
  * The expirer deletes values that have expired (`actors/replica_store/expiry.ts` finds them).
  *
- * It sends the same delete as a client that has read the expired values, so the value of a concurrent write stays. The
- * tombstone gets the write time of the expired value, so that it does not hide a later write from readers who want only
- * the newest version. The tombstone also gets the expiry time, so that an expired counter stays expired when the
- * tombstone is merged with an increment that the delete has missed.
+ * This node's copy may be stale: a client may have extended the time to live while the node was away. So the expirer
+ * first reads the key from a majority of its owners, without stand-ins. It deletes the value only if this read shows no
+ * value, and no version that the copy lacks. Otherwise read repair updates the copy, and the store judges it again.
+ *
+ * The expirer sends the same delete as a client that has read the expired values, so a concurrent write stays, and so
+ * does a concurrent change of the expiry time. The tombstone gets the write time and the expiry time of the value. These
+ * mark it as the remains of an expired value, which hide no later change (`actors/objects/conflicts.ts`).
  */
 
-import type { CoordinatorProtocol, OriginProtocol } from "../coordinator/coordinator_protocol.ts";
-import { encodeContext } from "../objects/context.ts";
+import type { GetSuccess, OriginProtocol } from "../coordinator/coordinator_protocol.ts";
+import { decodeSeen } from "../objects/context.ts";
+import { descends } from "../objects/version_vector.ts";
 import type { ExpiredKey } from "../replica_store/expiry.ts";
 import type { ReplicaStoreProtocol } from "../replica_store/store_protocol.ts";
+import { CoordinatorClient } from "../requests/coordinator_client.ts";
 import type { Ring } from "../ring_manager/ring.ts";
-import { toHex } from "../runtime/bytes.ts";
-import { LIMITS } from "../runtime/limits.ts";
 import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
 import { periodic } from "../runtime/periodic.ts";
 import type { Budget } from "./budget.ts";
@@ -21,13 +24,20 @@ import type { Budget } from "./budget.ts";
 export type ExpirerProtocol = OriginProtocol & {
   /** Delete the values that have expired. Sent by the expirer's own timer. */
   look: [Record<never, never>, void];
+  /** Fail the requests whose deadline has passed. Sent by the expirer's own timer. */
+  tick: [Record<never, never>, void];
 };
 
 /** Decisions that a test can replace to plant a bug. */
 export const EXPIRER_CORE = {
-  /** Returns the causal context with which a delete removes only the expired values, and no concurrent write. */
-  contextOf: ({ key, clock }: ExpiredKey, clusterId: string): Uint8Array =>
-    encodeContext({ clock }, key, clusterId),
+  /**
+   * Returns the causal context with which a delete removes only the expired values. Returns null if `read`, the answer
+   * of a majority, does not confirm this node's copy.
+   */
+  contextOf({ key, clock }: ExpiredKey, read: GetSuccess, clusterId: string): Uint8Array | null {
+    const seen = decodeSeen(read.context, key, clusterId)?.clock ?? [];
+    return read.values.length === 0 && descends(clock, seen) && descends(seen, clock) ? read.context : null;
+  },
 };
 
 export interface ExpirerOptions {
@@ -40,50 +50,46 @@ export interface ExpirerOptions {
 
 const LOOK_MS = 1_000;
 const ASK = { timeoutMs: 5_000 };
-const REQUEST_ID_BYTES = 16;
 
 export function expirer(options: ExpirerOptions): ActorSpec<ExpirerProtocol> {
   return {
     name: "expirer",
-    start: (context) => ({
-      look: periodic(context, "look", () => lookAll(options, context), () => LOOK_MS),
-      answer: () => {}, // ignored: if a delete has failed, the next search finds the key again
-    }),
+    reentrant: true, // so that it gets the coordinator's answers while it looks for expired values
+    start(context) {
+      const coordinator = new CoordinatorClient(context, { isStrict: true });
+      return {
+        look: periodic(context, "look", () => lookAll(options, context, coordinator), () => LOOK_MS),
+        tick: periodic(context, "tick", () => coordinator.sweep(), () => ASK.timeoutMs),
+        answer: (answer) => coordinator.answer(answer),
+      };
+    },
   };
 }
 
-async function lookAll(options: ExpirerOptions, context: ActorContext<ExpirerProtocol>): Promise<void> {
+async function lookAll(
+  options: ExpirerOptions,
+  context: ActorContext<ExpirerProtocol>,
+  coordinator: CoordinatorClient,
+): Promise<void> {
   const store = context.ref<ReplicaStoreProtocol>("replica_store");
   for (;;) {
     const nowMs = options.wallMs();
     const step = nowMs === null ? null : await store.ask("expired", { nowMs }, ASK).catch(() => null);
     if (step === null) return;
     await options.budget.spend(step.readBytes);
-    deleteAll(options, context, step.due);
+    await Promise.all(step.due.map((due) => expire(options, coordinator, due)));
   }
 }
 
-function deleteAll(
-  { ring, core }: ExpirerOptions,
-  context: ActorContext<ExpirerProtocol>,
-  due: readonly ExpiredKey[],
-): void {
-  const { clock, random } = context.environment;
-  const coordinator = context.ref<CoordinatorProtocol>("coordinator");
-  due.forEach((one, ticket) =>
-    coordinator.tell("put", {
-      key: one.key,
-      value: null,
-      crc32c: 0,
-      context: core.contextOf(one, ring().clusterId),
-      ageMs: one.ageMs,
-      expiresMs: one.expiresMs,
-      w: 0,
-      requestId: toHex(random.bytes(REQUEST_ID_BYTES)),
-      forwarded: false,
-      deadline: clock.now() + LIMITS.defaultDeadlineMs,
-      origin: context.self.address,
-      ticket,
-    })
-  );
+/** Deletes one key if a majority shows that it has expired. After a failure, a later search finds the key again. */
+async function expire(
+  options: ExpirerOptions,
+  coordinator: CoordinatorClient,
+  due: ExpiredKey,
+): Promise<void> {
+  const { key, ageMs, expiresMs } = due;
+  const { n, members, clusterId } = options.ring();
+  const read = await coordinator.get(key, { r: (Math.min(n, members.length) >> 1) + 1 });
+  const context = read.ok ? options.core.contextOf(due, read, clusterId) : null;
+  if (context !== null) coordinator.submitPut(key, null, { context, ageMs, expiresMs }, () => {});
 }

@@ -11,7 +11,8 @@
 
 import type { Clock } from "../objects/version_vector.ts";
 import type { StoredObject } from "../objects/object.ts";
-import { ageOf, counted, hasTally } from "../objects/tally.ts";
+import { expiresAt } from "../objects/conflicts.ts";
+import { ageOf } from "../objects/tally.ts";
 import type { Records } from "./records.ts";
 
 /** Each owner of a partition waits this much longer than the previous owner before it deletes an expired key. */
@@ -33,15 +34,6 @@ export interface ExpiredKey {
 export interface ExpiryStep {
   readonly due: readonly ExpiredKey[];
   readonly readBytes: number;
-}
-
-/** When all values of an object have expired. Infinity if one never expires, or if the object has only tombstones. */
-export function expiresAt({ siblings }: StoredObject): number {
-  let last = -Infinity;
-  for (const { tombstone, expiresMs } of siblings.some(hasTally) ? [counted(siblings, Infinity)] : siblings) {
-    if (!tombstone) last = Math.max(last, expiresMs ?? Infinity);
-  }
-  return last === -Infinity ? Infinity : last;
 }
 
 export class Expiry {

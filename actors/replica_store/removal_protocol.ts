@@ -4,10 +4,8 @@
  */
 
 import { FIELD, PAGE_ENTRIES, placement } from "./store_protocol.ts";
-import { ENTRY_BYTES } from "../objects/replaced.ts";
 import { LIMITS } from "../runtime/limits.ts";
 import {
-  bytes,
   flag,
   hexId,
   integer,
@@ -22,10 +20,9 @@ import {
 /** The keys whose tombstones or old metadata (`objects/history.ts`) can be removed, by partition. */
 export type RemovableKeys = readonly { readonly partition: number; readonly keys: readonly Uint8Array[] }[];
 
-/** An object's old metadata: unused version vector entries, and the request ids of overwritten writes. */
+/** An object's old metadata: unused version vector entries. */
 const history = record({
   clock: list(record({ actor: hexId(16), counter: integer(1) }), LIMITS.clockEntries),
-  replaced: bytes(LIMITS.replacedRequests * ENTRY_BYTES),
 });
 
 export const REMOVAL_MESSAGES = {

@@ -18,7 +18,6 @@ import { PAGE_ENTRIES, type Placement } from "./store_protocol.ts";
 import { type Hashes, NO_HASHES, type RemovableKeys, type Removal } from "./removal_protocol.ts";
 import type { Records } from "./records.ts";
 import type { Trees } from "./trees.ts";
-import { ENTRY_BYTES } from "../objects/replaced.ts";
 import type { Dots } from "../objects/dots.ts";
 
 export interface RemoverParts {
@@ -39,7 +38,7 @@ type Found =
   | { readonly record: EncodedObject; readonly object: StoredObject; readonly hash: Uint8Array }
   | { readonly record: EncodedObject; readonly object: null; readonly hash: null };
 
-/** Limits the history (version vector entries and ids of overwritten writes) in one `hashes` reply to about 1 MiB. */
+/** Limits the history (version vector entries) in one `hashes` reply to about 1 MiB. */
 const HISTORY_ENTRIES = 32_768;
 
 export class Remover {
@@ -60,7 +59,7 @@ export class Remover {
 
   /**
    * Returns the hash of each key's object, as soon as the objects are durable. The hash is null unless the object is
-   * deleted, or has a long history of overwritten writes.
+   * deleted, or has a long history.
    */
   async hashes(placement: Placement, keys: readonly Uint8Array[], withHistories = false): Promise<Hashes> {
     const { objects, partitions } = this.parts;
@@ -73,7 +72,7 @@ export class Remover {
       if (found?.object === null) await partitions.onDamaged(placement.partition);
       hashes.push(found?.hash ?? null);
       const history = room > 0 && found?.object ? historyOf(found.object) : null;
-      if (history !== null) room -= history.clock.length + history.replaced.length / ENTRY_BYTES;
+      if (history !== null) room -= history.clock.length;
       histories.push(history);
     }
     try {

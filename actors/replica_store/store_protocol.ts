@@ -94,9 +94,11 @@ export interface VersionRequest extends Placement, Traced {
   readonly adds?: boolean | undefined;
   /** All retries of the client's write have the same id. */
   readonly requestId: RequestId;
+  /** The number of this attempt; 0 unless an earlier attempt may have created a version. */
+  readonly attempt: number;
   readonly ticket: number;
-  /** After this time the store refuses the request, because the coordinator may have sent it to another node. */
-  readonly deadline: number;
+  /** The end of the attempt's lease, on the monotonic clock. From then on, the store refuses the request as `late`. */
+  readonly createBy: number;
   /**
    * Whether the coordinator has already fetched the key from the other replicas. If so, the version is created even if
    * this replica still lacks writes that the context includes.
@@ -115,12 +117,11 @@ export type VersionAnswer =
       | "too-many-siblings"
       | "too-large"
       | "not-a-number"
+      | "superseded"
+      | "late"
       | "behind";
     readonly message: string;
-    /**
-     * Whether the write was certainly not stored. False if the key's object already contains the write from an earlier
-     * attempt, because other replicas may have acknowledged that attempt.
-     */
+    /** Whether the write was certainly not stored. False if another attempt has created a version. */
     readonly definite: boolean;
     readonly epoch?: number;
   };

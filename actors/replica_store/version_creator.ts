@@ -34,7 +34,7 @@ export interface KeyStorage {
 /** The result of a client write: the key's new object, both decoded and encoded. */
 export interface Version {
   readonly object: StoredObject;
-  /** The encoded object. If the write is a duplicate and changed nothing, this is the same array as `before`. */
+  /** The encoded object. */
   readonly record: EncodedObject;
   /** The record that is replaced; null if there is none. */
   readonly before: EncodedObject | null;
@@ -87,9 +87,7 @@ export class VersionCreator {
   /** Returns why this store cannot create any version now; null if it can. */
   #refusalOf(body: VersionRequest): [Refusal["code"], message: string] | null {
     const { clock, isMisplaced, refusing, isFenced, isBarred } = this.options;
-    if (clock.now() >= body.deadline) {
-      return ["unavailable", "the deadline passed before a version was created"];
-    }
+    if (clock.now() >= body.createBy) return ["late", "the write waited too long at this node; try again"];
     if (isMisplaced(body)) return ["wrong-epoch", "the ring changed while the request was on its way"];
     const reason = refusing?.() ?? null;
     if (reason !== null) return ["unavailable", reason];
@@ -106,7 +104,7 @@ export class VersionCreator {
   ): void | Promise<void> {
     const { core, store, clock, node, conflicts, onDamaged } = this.options;
     const { dots } = store;
-    const { partition, requestId, ticket, span, adds, ageMs } = body;
+    const { partition, requestId, attempt, ticket, span, adds, ageMs } = body;
     const held = local === null ? null : store.decode(local);
     const seen = body.replace && held !== null ? seenIn(held) : given;
     const { clock: context, own } = seen;
@@ -115,8 +113,13 @@ export class VersionCreator {
       return onDamaged(partition).then(() => {});
     }
     const known = held?.clock ?? EMPTY_CLOCK;
-    if (!body.caughtUp && (!descends(known, context) || own !== undefined && !covers(known, own))) {
+    const isBehind = !descends(known, context) || own !== undefined && !covers(known, own);
+    if (isBehind && !body.caughtUp) {
       return this.#refuse(body, "behind", "the local replica lacks writes that the context includes");
+    }
+    // An increment begins a new count if this copy has expired. But the copy may lack a change of the expiry time.
+    if (isBehind && adds && held?.siblings.some(canExpire)) {
+      return this.#refuse(body, "unavailable", "this node's copy of the counter is not up to date");
     }
     const expiresMs = this.#expiryOf(body);
     const nowMs = adds || ageMs !== undefined ? this.options.wallMs() : undefined;
@@ -125,13 +128,16 @@ export class VersionCreator {
     if (expiresMs === null || mayHaveExpired) {
       return this.#refuse(body, "unavailable", "this node does not know the cluster's time yet");
     }
+    // An expiry, or a change of its time, writes no new value. So it never wins against a write that it has not seen.
+    const policy = ageMs === undefined ? conflicts : "siblings";
     const created = core.createVersion(held, {
-      context: replacedBy(conflicts, context, held),
+      context: replacedBy(policy, context, held),
       own,
       tally: seen.tally,
       value: body.value,
       crc32c: body.crc32c,
       requestId,
+      attempt,
       wallMs: clock.wall(),
       expiresMs,
       contentType: body.contentType,
@@ -142,19 +148,15 @@ export class VersionCreator {
     });
     if (!created.ok) {
       if (created.code === "future-dot") store.renewIfAhead(held?.clock ?? context);
-      return this.#refuse(body, created.code, created.message);
+      return this.#refuse(body, created.code, created.message, created.code !== "superseded");
     }
     dots.issued++;
-    const { applied, object } = created;
-    const record = applied ? encodeObject(object) : local ?? encodeObject(object);
+    const { object, dot } = created;
+    const record = encodeObject(object);
     const refusal = storage.write(body, { object, record, before: local }, { ticket, from: node, span });
-    if (refusal !== null) {
-      return this.#refuse(body, refusal, "the local store takes no writes now", applied);
-    }
-    if (applied && !adds) this.overwritten += unseen(conflicts, seen, held);
-    // Compute the causal context for the reply. For a duplicate write (`applied` is false), start from the context that
-    // the client sent, because the duplicate has overwritten nothing.
-    const newSeen = seenAfter(object, applied ? seen : given, requestId);
+    if (refusal !== null) return this.#refuse(body, refusal, "the local store takes no writes now");
+    if (!adds) this.overwritten += unseen(policy, seen, held);
+    const newSeen = seenAfter(object, seen, dot);
     store.answerCreated(ticket, { ok: true, object: record, stamp: storage.stamp(), seen: newSeen });
   }
 

@@ -8,7 +8,7 @@ import type {
   PutOutcome,
   PutRequest,
 } from "../coordinator/coordinator_protocol.ts";
-import type { RequestId } from "../objects/ids.ts";
+import { newRequestPrefix, REQUEST_PREFIX_BYTES, type RequestId } from "../objects/ids.ts";
 import { ID_BYTES } from "../objects/layout.ts";
 import type { ActorContext } from "../runtime/actor.ts";
 import { putU16, putU32, toHex } from "../runtime/bytes.ts";
@@ -38,8 +38,13 @@ export interface WriteTerms extends Omit<PutTerms, "context"> {
   readonly requestId?: RequestId;
 }
 
-/** The number of random bytes at the beginning of each request id. */
-const PREFIX_BYTES = 10;
+/** How all requests of one {@link CoordinatorClient} are made. */
+export interface Manner {
+  /** Whether requests wait for unresponsive nodes until the deadline, and not just a second. */
+  readonly isPatient?: boolean;
+  /** Whether only owners count for a quorum, and a write fails instead of being re-sent when it is in doubt. */
+  readonly isStrict?: boolean;
+}
 
 /** The parts of an actor's context that {@link CoordinatorClient} uses. */
 export type ClientContext = Pick<ActorContext<OriginProtocol>, "self" | "environment" | "tracer" | "ref">;
@@ -52,12 +57,11 @@ export class CoordinatorClient {
   readonly #id = new Uint8Array(ID_BYTES);
   #ids = 0;
 
-  /** Creates a client. With `isPatient`, requests wait for unresponsive nodes until the deadline, not just a second. */
-  constructor(readonly context: ClientContext, readonly isPatient = false) {
+  constructor(readonly context: ClientContext, readonly manner: Manner = {}) {
     const { random } = context.environment;
     this.#coordinator = context.ref<CoordinatorProtocol>("coordinator");
     this.#tickets = new Tickets(random);
-    this.#id.set(random.bytes(PREFIX_BYTES));
+    this.#id.set(newRequestPrefix(random));
   }
 
   /** Read a key. Never rejects. */
@@ -72,7 +76,9 @@ export class CoordinatorClient {
 
   /** Like `get`, but faster, because it needs no promise. */
   submitGet(key: Uint8Array, terms: GetTerms, done: Done<GetOutcome>): void {
-    const { r = 0, sloppy, patient = this.isPatient } = terms;
+    const { isPatient = false, isStrict } = this.manner;
+    const { r = 0, patient = isPatient } = terms;
+    const sloppy = isStrict ? false : terms.sloppy;
     const { self: { address: origin }, tracer } = this.context;
     const deadline = this.deadlineOf(terms);
     const ticket = this.#open(deadline, false, done);
@@ -89,6 +95,7 @@ export class CoordinatorClient {
     done: Done<PutOutcome>,
     deadline: number = this.deadlineOf(terms),
   ): void {
+    const { isPatient = false, isStrict = false } = this.manner;
     const ticket = this.#open(deadline, true, done);
     // The fields are listed one by one, because `...terms` takes several times as long.
     const result = this.#coordinator.tell("put", {
@@ -97,8 +104,9 @@ export class CoordinatorClient {
       crc32c: value === null ? 0 : crc32c(value),
       context: terms.context ?? null,
       w: terms.w ?? 0,
-      sloppy: terms.sloppy,
-      patient: terms.patient ?? this.isPatient,
+      sloppy: isStrict ? false : terms.sloppy,
+      isOnce: isStrict,
+      patient: terms.patient ?? isPatient,
       replace: terms.replace,
       ttlMs: terms.ttlMs,
       expiresMs: terms.expiresMs,
@@ -120,9 +128,9 @@ export class CoordinatorClient {
     return this.context.environment.clock.now() + Math.min(timeoutMs, LIMITS.deadlineMs);
   }
 
-  /** Returns a new request id. Writes with the same id take effect only once. */
+  /** Returns a new request id. */
   requestId(): RequestId {
-    putU32(this.#id, putU16(this.#id, PREFIX_BYTES, ++this.#ids / 2 ** 32), this.#ids);
+    putU32(this.#id, putU16(this.#id, REQUEST_PREFIX_BYTES, ++this.#ids / 2 ** 32), this.#ids);
     return toHex(this.#id);
   }
 

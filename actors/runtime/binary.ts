@@ -236,6 +236,25 @@ export function inHeader<T>(get: (header: FrameHeader) => T): Layout<T> {
   return { write() {}, read: (from) => get(from as ByteReader & FrameHeader) };
 }
 
+/** Converts times between this side's monotonic clock and the four bytes on the wire. A frame's writer provides it. */
+export interface InstantWriter {
+  stampOf(localMs: number): number;
+}
+
+/** The reverse of {@link InstantWriter}. A frame's reader provides it. */
+export interface InstantReader {
+  instantOf(stamp: number): number;
+}
+
+/**
+ * A time on the local monotonic clock, in milliseconds. It travels as a time on the receiver's clock, and is converted
+ * so that it comes no later there than here (`net/wire/sent_at.ts`).
+ */
+export const instant: Layout<number> = {
+  write: (to, value) => to.u32((to as ByteWriter & InstantWriter).stampOf(value)),
+  read: (from) => (from as ByteReader & InstantReader).instantOf(from.u32()),
+};
+
 type Fields = { readonly [name: string]: Layout<unknown> };
 type OptionalNames<F> = { [K in keyof F]: undefined extends LaidOut<F[K]> ? K : never }[keyof F];
 type StructOf<F> = Flat<

@@ -22,8 +22,8 @@ export const LIMITS = {
   clockEntries: 4096,
   /** Maximum version vector entries after a write. Lower than `clockEntries`, because merging may add more entries. */
   newClockEntries: 1024,
-  /** How many request ids of overwritten writes a key keeps, so that a late retry of such a write is recognised. */
-  replacedRequests: 64,
+  /** From this many version vector entries on, a re-sent write adds no retry marker, and may become two siblings. */
+  markedClockEntries: 512,
   /** A coordinator remembers at least this many ids of writes that other nodes forwarded, to ignore duplicates. */
   recentRequests: 4096,
   /** Size of one frame on the wire, with its header. The largest object that a node may create must fit in a frame. */
@@ -166,6 +166,7 @@ const RELATIONS = {
   "an item must fit a stored key": 3 * LIMITS.keyBytes + 5 <= LIMITS.storedKeyBytes,
   "a value must fit an object": LIMITS.valueBytes < LIMITS.objectBytes,
   "merged version vectors must fit clockEntries": LIMITS.newClockEntries * 4 <= LIMITS.clockEntries,
+  "retry markers must leave room for stores": LIMITS.markedClockEntries < LIMITS.newClockEntries,
   "an object must fit a batch": LIMITS.objectBytes + 64 * KIB <= LIMITS.batchBytes,
   "a batch must fit the backlog": LIMITS.batchBytes <= LIMITS.journalBacklogBytes,
   "a segment must fit the reserve": LIMITS.segmentBytes + 4 * MIB <= LIMITS.reserveBytes,

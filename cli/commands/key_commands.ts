@@ -81,9 +81,12 @@ export const put = command({
   },
 });
 
-/** The result that `put` and `del` print. With `--json`, it includes the key's new causal context in hex. */
-function shownWritten({ json }: { readonly json: boolean }, { context }: Written): object {
-  return { message: "Ok", ...(json && { context: context.toHex() }) };
+/**
+ * The result that `put` and `del` print. It says if the write went on without a quorum of the key's owners. With
+ * `--json`, it includes the key's new causal context in hex.
+ */
+function shownWritten({ json }: { readonly json: boolean }, { context, sloppy }: Written): object {
+  return { message: "Ok", ...(sloppy && { sloppy }), ...(json && { context: context.toHex() }) };
 }
 
 export const get = command({

@@ -176,9 +176,9 @@ function jsonOf(dumped: DumpedKey): Record<string, unknown> {
   return { ...named, clock: object.clock, siblings: object.siblings.map(siblingOf) };
 }
 
-function siblingOf({ dot, also, requestId, tombstone, value, crc32c, wallMs }: Sibling) {
+function siblingOf({ dot, requestId, tombstone, value, crc32c, wallMs }: Sibling) {
   const content = tombstone ? { tombstone } : { ...shownBytes("value", value), crc32c };
-  return { dot, ...(also && { also }), request: requestId, wallMs, ...content };
+  return { dot, request: requestId, wallMs, ...content };
 }
 
 function showKey(dumped: DumpedKey, paint: Paint): string {

@@ -3,8 +3,8 @@
  * fails.
  *
  * - A node counts as unresponsive (`silent`) if it answers neither its calls nor a ping. Its calls are resent to
- *   another node. A resent write keeps its request id and has the flag `again`, which tells the new coordinator to
- *   check whether the write was done already.
+ *   another node. A write is resent only after its lease, and then only the new node's answer counts
+ *   (`actors/coordinator/attempts.ts`).
  * - A slow read is hedged: it is also sent to a second node, within a budget. Writes are never hedged.
  * - If a node answers that it cannot serve a call, the cause may be a network partition that isolates only this node.
  *   So the client asks a second node before the call fails.
@@ -25,9 +25,10 @@ import { type ClientFailure, definitely, type Done } from "./errors.ts";
 import { Hedges } from "./hedges.ts";
 import { BEAT_MS, FITNESS, type Link } from "./link.ts";
 import { Links } from "./links.ts";
-import { adminCall, type Call, Pending } from "./pending.ts";
+import { adminCall, type Call, Pending, type Retries } from "./pending.ts";
 import { remaining } from "../wire/control_codec.ts";
 import type { Frame } from "../wire/frame.ts";
+import { driftMs } from "../wire/sent_at.ts";
 import { DONE, FAILED, GOT } from "../wire/messages/key_messages.ts";
 
 /** The types of the messages that answer reads and writes. Only these answers count for a connection's flow control. */
@@ -84,24 +85,23 @@ export class Calls {
     return this.#links.connect();
   }
 
-  /** Send a call now, or as soon as there is a node for it. Returns the number of the call. */
-  submit<T extends { readonly ok: true }>(call: Call<T>, deadline: number, done: Done<T>): number {
-    const number = ++this.#last;
+  /** Send a call now, or as soon as there is a node for it. Returns the call; null if it has failed at once. */
+  submit<T extends { readonly ok: true }>(call: Call<T>, deadline: number, done: Done<T>): Pending | null {
     if (this.#links.isClosed) done(definitely("closed", "the client is closed"));
     else if (this.#pending.size >= LIMITS.requestsInFlight) {
       done(definitely("overloaded", `this client has ${LIMITS.requestsInFlight} calls under way`));
     } else {
-      const pending = new Pending(number, call, deadline, done as Pending["done"]);
-      this.#pending.set(number, pending);
+      const pending = new Pending(++this.#last, call, deadline, done as Pending["done"]);
+      this.#pending.set(pending.number, pending);
       if (this.#beat === null) this.#startBeat();
       this.#place(pending);
+      return pending;
     }
-    return number;
+    return null;
   }
 
-  abort(number: number): void {
-    const pending = this.#pending.get(number);
-    if (pending) this.#end(pending, definitely("aborted", "the caller gave up"));
+  abort(pending: Pending): void {
+    if (this.#pending.get(pending.number)) this.#end(pending, definitely("aborted", "the caller gave up"));
   }
 
   close(): void {
@@ -152,6 +152,7 @@ export class Calls {
 
   /** Send a call to a node, or queue it until a node is available. Fails the call if no node is left to try. */
   #place(pending: Pending): void {
+    if (this.#isLeased(pending)) return void this.#stranded.add(pending);
     const link = this.#choose(pending);
     const isFit = link !== null && this.fitnessOf(link) < FITNESS.silent;
     if (!isFit) this.#links.search(true);
@@ -174,19 +175,46 @@ export class Calls {
   }
 
   #send(link: Link, pending: Pending): void {
-    const { number, call, deadline, awaited } = pending;
+    const { call, call: { retries }, deadline, awaited } = pending;
     if (awaited.length > 0) pending.inDoubt = true;
     const now = this.#clock.now();
-    const header = { number, remainingMs: remaining(deadline, now) };
-    if (call.send(link.channel, header, pending.inDoubt)) {
+    const attempt = retries && this.#beginAttempt(link, pending, retries, now);
+    const header = { number: pending.number, remainingMs: remaining(deadline, now) };
+    if (call.send(link.channel, header, attempt)) {
       awaited.push(link);
       link.inFlight++;
       pending.sentAt = now;
-    } else if (link.channel.closed !== null) this.#stranded.add(pending);
+      return;
+    }
+    retries?.end(true);
+    if (link.channel.closed !== null) this.#stranded.add(pending);
     else {
       const message = `the request is larger than the limit of ${LIMITS.frameBytes} bytes`;
       this.#fail(pending, definitely("too-large", message));
     }
+  }
+
+  /** Begin the next attempt of a write, and stop listening for the answer to the last one. */
+  #beginAttempt(link: Link, pending: Pending, retries: Retries, now: number) {
+    if (pending.createBy !== 0) {
+      for (const silent of pending.awaited.splice(0)) silent.inFlight--;
+      this.#pending.delete(pending.number);
+      this.#pending.set(pending.number = ++this.#last, pending);
+    }
+    // After a long pause, the client knows the node's clock less exactly. The node's lease is shorter by that much.
+    const leaseMs = retries.nextLeaseMs(this.#patienceMs) + driftMs(now - link.channel.lastReadAt);
+    const createBy = pending.createBy = Math.min(pending.deadline, now + leaseMs);
+    return { attempt: retries.begin(createBy) || undefined, createBy };
+  }
+
+  /** Whether a node may still create a version for the last attempt of a write. */
+  #isLeased({ call }: Pending): boolean {
+    return call.retries?.isLeased(this.#clock.now()) ?? false;
+  }
+
+  /** How long a node may be silent. With only one connected node the client cannot fail over, so it waits longest. */
+  get #patienceMs(): number {
+    return this.#links.open.length > 1 ? this.#patienceBeats * BEAT_MS : PATIENCE_MAX_MS;
   }
 
   /** Send waiting calls to a node, as many as it can take. */
@@ -253,8 +281,11 @@ export class Calls {
   #onFailure(pending: Pending, link: Link, failure: ClientFailure): void {
     if (failure.code === "stopping") this.#links.retire(link);
     if (!failure.definite) pending.inDoubt = true;
+    // `unavailable` may mean that the coordinator has crashed after it forwarded the write. Then the lease still runs.
+    if (failure.definite || failure.code !== "unavailable") pending.call.retries?.end(failure.definite);
     const afterMs = this.#clock.now() - pending.sentAt;
     this.#hedges.observe(afterMs);
+    if (failure.isLate && pending.createBy < pending.deadline) return this.#place(pending);
     pending.refusals = [...pending.refusals, { link, failure, afterMs }];
     const failures = pending.refusals.map(({ failure }) => failure);
     if (pending.call.kind === "once" || this.#core.isAnswer(failures)) return this.#fail(pending, failure);
@@ -269,7 +300,7 @@ export class Calls {
   onLost(link: Link): void {
     for (const pending of this.#pending.values()) {
       if (!pending.release(link)) continue;
-      pending.inDoubt = pending.isLoose = true;
+      pending.inDoubt = true;
       const failure = definitely("lost", `the connection to ${link.address} broke: ${link.channel.closed}`);
       if (pending.call.kind === "once") this.#fail(pending, failure);
       else if (!this.#isHopeful(pending)) this.#stranded.add(pending);
@@ -278,16 +309,12 @@ export class Calls {
   }
 
   /**
-   * Fail a call that no node can serve. Exception: if the call is a `set` that a node may still execute, report the
-   * failure only at the deadline. If it were reported earlier, the caller could write a newer value, and the delayed
-   * `set` could then overwrite that value.
+   * Fail a call that no node can serve. The failure of a write waits for the end of its lease. If it were reported
+   * earlier, the caller could write a newer value, and the delayed write could then overwrite that value.
    */
   #fail(pending: Pending, failure: ClientFailure): void {
-    const { call, deadline, awaited, isLoose } = pending;
-    const isOpen = awaited.length > 0 || isLoose;
-    if (call.kind === "set" && isOpen && !this.#core.isOverdue(deadline, isOpen, this.#clock.now())) {
-      pending.failure = failure;
-    } else this.#end(pending, failure);
+    if (this.#isLeased(pending)) pending.failure = failure;
+    else this.#end(pending, failure);
   }
 
   #end(pending: Pending, failure: ClientFailure): void {
@@ -319,10 +346,7 @@ export class Calls {
     if (this.#wasHeldUp) return this.#startBeat();
     const patienceMs = Math.min(PATIENCE_MAX_MS, Math.max(PATIENCE_MIN_MS, PATIENCE * this.#hedges.usualMs));
     this.#patienceBeats = patienceMs / BEAT_MS;
-    // With only one connected node, the client cannot fail over. So it waits the maximum time before it treats that
-    // node as unresponsive.
-    const patienceBeats = this.#links.open.length > 1 ? this.#patienceBeats : PATIENCE_MAX_MS / BEAT_MS;
-    for (const link of this.#links.open) link.beat(Math.ceil(patienceBeats / 2));
+    for (const link of this.#links.open) link.beat(Math.ceil(this.#patienceMs / BEAT_MS / 2));
     const now = this.#clock.now();
     for (const pending of this.#pending.values()) this.#look(pending, now);
     if (now >= this.#askForRingAt) {
@@ -341,8 +365,10 @@ export class Calls {
   #look(pending: Pending, now: number): void {
     const { call, deadline, awaited, failure } = pending;
     const isSent = awaited.length > 0;
-    if (this.#core.isOverdue(deadline, isSent || pending.isLoose, now)) return this.#giveUp(pending, now);
-    if (!isSent || call.kind === "once" || failure !== null) return;
+    if (this.#core.isOverdue(deadline, isSent, now)) return this.#giveUp(pending, now);
+    if (this.#isLeased(pending)) return;
+    if (failure !== null) return this.#end(pending, failure);
+    if (!isSent || call.kind === "once") return;
     const isSilent = !this.#isHopeful(pending);
     const isSlow = call.kind === "read" && awaited.length === 1 && now - pending.sentAt > this.#hedges.slowMs;
     if (!isSilent && !isSlow) return;

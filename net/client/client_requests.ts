@@ -13,13 +13,14 @@ import type {
   ListRequest,
 } from "../../actors/listing/listing_protocol.ts";
 import type { OperatorProtocol } from "../../actors/operator/operator_protocol.ts";
+import { newRequestPrefix } from "../../actors/objects/ids.ts";
 import { toHex } from "../../actors/runtime/bytes.ts";
 import { crc32c } from "../../actors/runtime/crc32c.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import type { AskKind } from "../../actors/runtime/messages.ts";
 import { parseTraceparent } from "../../actors/runtime/tracing.ts";
 import type { Calls } from "./calls.ts";
-import { adminCall, type Call } from "./pending.ts";
+import { adminCall, type Call, Retries } from "./pending.ts";
 import { ABORTED, type ClientFailure, definitely, type Done, type Outcome } from "./errors.ts";
 import type { ClientEnvironment } from "./client_core.ts";
 import type { CallOptions, GetOptions, PutOptions } from "./client_options.ts";
@@ -45,7 +46,7 @@ export class Requests {
   #ids = 0;
 
   constructor(readonly calls: Calls, readonly operator: Calls, readonly environment: ClientEnvironment) {
-    this.#idPrefix = toHex(environment.random.bytes(10));
+    this.#idPrefix = toHex(newRequestPrefix(environment.random));
   }
 
   get(key: Uint8Array, options: GetOptions, done: Done<GetSuccess>): void {
@@ -82,17 +83,21 @@ export class Requests {
       ...(sloppy !== undefined && { sloppy }),
       requestId: this.#idPrefix + (++this.#ids).toString(16).padStart(12, "0"),
       forwarded: false,
+      attempt: undefined,
+      createBy: undefined,
     };
   }
 
-  /** Send a write. A retry carries the flag `again` if an earlier attempt may have been executed. */
-  put(body: PutBody | ClientFailure, options: CallOptions, done: Done<PutSuccess>): void {
+  /** Send a write. To send the same `body` again after a failure, pass the same `retries` each time. */
+  put(body: PutBody | ClientFailure, options: CallOptions, done: Done<PutSuccess>, retries?: Retries): void {
     if ("code" in body) return done(body);
     return this.#submit(this.calls, options, done, {
-      kind: body.replace ? "set" : "write",
+      kind: "write",
       key: body.key,
-      send: (channel, header, again) =>
-        channel.send(PUT, withTrace(header, options), again ? { ...body, again } : body),
+      retries: retries ?? new Retries(body.value?.length ?? 0),
+      // `body` is encoded at once, so each attempt may change it. That is faster than a copy.
+      send: (channel, header, attempt) =>
+        channel.send(PUT, withTrace(header, options), Object.assign(body, attempt)),
       read: readDone,
     });
   }
@@ -154,9 +159,9 @@ export class Requests {
     const { signal } = options;
     if (signal === undefined) return void calls.submit(call, deadline, done);
     if (signal.aborted) return done(ABORTED);
-    const onAbort = () => calls.abort(number);
+    const onAbort = () => pending && calls.abort(pending);
     signal.addEventListener("abort", onAbort);
-    const number = calls.submit(call, deadline, (outcome) => {
+    const pending = calls.submit(call, deadline, (outcome) => {
       signal.removeEventListener("abort", onAbort);
       done(outcome);
     });

@@ -53,8 +53,15 @@ export class GetResult {
 export interface Written {
   /** Pass this context to the next `put` or `delete` of the key, which then replaces this write. */
   readonly context: Uint8Array;
+  /**
+   * True if too few owners of the key were up, and the write went on without them. It is durable. But reads may miss it
+   * until the owners are back, and a value that `set` or `delete` should have replaced may then show up as a sibling.
+   * With the option `sloppy: false`, such a write fails instead.
+   */
+  readonly sloppy: boolean;
 }
 
 export function written(outcome: Outcome<PutSuccess>): Written {
-  return { context: resultOf(outcome).context };
+  const { context, sloppy = false } = resultOf(outcome);
+  return { context, sloppy };
 }

@@ -84,7 +84,7 @@ export class Link {
 
   /** The id of the node's cluster. It changes when the node joins another cluster. */
   get clusterId(): string {
-    return this.about.clusterId ?? this.node.clusterId;
+    return this.about.clusterId;
   }
 
   /** Whether the number of unanswered calls has reached the limit for this node. */

@@ -1,3 +1,5 @@
+import { Attempts, CLIENT_STEP } from "../../actors/coordinator/attempts.ts";
+import type { PutBody } from "../../actors/coordinator/coordinator_protocol.ts";
 import type { OperatorProtocol } from "../../actors/operator/operator_protocol.ts";
 import type { AskKind } from "../../actors/runtime/messages.ts";
 import type { Channel } from "../wire/channel.ts";
@@ -12,20 +14,38 @@ import type { Link } from "./link.ts";
  * The kind decides whether a second node may get the call if the first one is slow or fails:
  *
  * - `read`: another node may get the call, too.
- * - `write`: another node may get the call, too. Its request id shows whether the write was done already.
- * - `set`: like `write`, but the write replaces all versions of the key, even if the client has not read them.
+ * - `write`: another node may get the call after the last attempt is over (`actors/coordinator/attempts.ts`).
  * - `once`: a change that no second node may get.
  */
-type CallKind = "read" | "write" | "set" | "once";
+type CallKind = "read" | "write" | "once";
 
 /** A request of the client: how it is sent, and how its answer is read. */
 export interface Call<T extends { readonly ok: true }> {
   /** The key of the request; null if it has none. The client prefers to send the request to a replica of this key. */
   readonly key: Uint8Array | null;
   readonly kind: CallKind;
-  /** Send the call; false if it is too large or the channel is closed. Set `again` if a node may have executed it. */
-  send(channel: Channel, header: Header, again: boolean): boolean;
+  /** For the kind `write`: the attempts so far. They include those of earlier calls for the same write. */
+  readonly retries?: Retries;
+  /** Send the call; false if it is too large or the channel is closed. Only the kind `write` gets an `attempt`. */
+  send(channel: Channel, header: Header, attempt?: Pick<PutBody, "attempt" | "createBy">): boolean;
   read(frame: Frame): T | ClientFailure;
+}
+
+/** The speed at which a lease expects a value to reach its node, in bytes per millisecond: 16 MiB per second. */
+const BYTES_PER_MS = 2 ** 24 / 1_000;
+
+/** The attempts of a client for one write, and the length of their leases. */
+export class Retries extends Attempts {
+  #leases = 0;
+
+  constructor(readonly valueBytes: number) {
+    super(0, CLIENT_STEP);
+  }
+
+  /** The next lease, in milliseconds. It doubles with each attempt, so that a write gets through at a busy node. */
+  nextLeaseMs(patienceMs: number): number {
+    return (patienceMs + this.valueBytes / BYTES_PER_MS) * 2 ** this.#leases++;
+  }
 }
 
 /** A failure with which a node answered a call. */
@@ -44,14 +64,14 @@ export class Pending {
   refusals: readonly Refusal[] = [];
   /** Whether a node may have executed the call, although no node has confirmed that. */
   inDoubt = false;
-  /** Whether a connection broke before its node answered this call. */
-  isLoose = false;
-  /** A failure of a `set` call that is held back until the deadline, because a node may still execute the write. */
+  /** The end of the lease that this call has given to its newest attempt. */
+  createBy = 0;
+  /** The failure of a write that is held back until its lease ends, because a node may still execute the write. */
   failure: ClientFailure | null = null;
 
   constructor(
-    /** The id of the call. The client uses the same id for every node to which it sends the call. */
-    readonly number: number,
+    /** The id of the call on the wire. Each attempt of a write has a new one, so that older answers are ignored. */
+    public number: number,
     readonly call: Call<{ readonly ok: true }>,
     /** When the call ends at the latest, on the client's clock. */
     readonly deadline: number,

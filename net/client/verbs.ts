@@ -26,6 +26,7 @@ import {
   type UpdateOptions,
 } from "./client_options.ts";
 import { type Requests, timeoutOf, type WriteOptions } from "./client_requests.ts";
+import { Retries } from "./pending.ts";
 import { validateTimeout } from "./validate.ts";
 import { type TurnKind, Turns } from "./turns.ts";
 
@@ -129,7 +130,7 @@ export class Verbs {
     return new Promise((done) => this.requests.get(key, this.#until(deadline, options), done));
   }
 
-  /** Returns a function that sends a write. It always uses the same request id, so the write happens at most once. */
+  /** Returns a function that sends a write. It always uses the same request id, so it leaves one sibling. */
   #writer(
     key: Uint8Array,
     value: Uint8Array | null,
@@ -137,15 +138,15 @@ export class Verbs {
     deadline: number,
   ): () => Promise<Outcome<PutSuccess>> {
     const body = this.requests.bodyOf(key, value, options);
-    let again = false;
+    const retries = new Retries(value?.length ?? 0);
+    let isInDoubt = false;
     return async () => {
-      const sent = again ? { ...body, again } : body;
       const outcome = await new Promise<Outcome<PutSuccess>>((done) =>
-        this.requests.put(sent, this.#until(deadline, options), done)
+        this.requests.put(body, this.#until(deadline, options), done, retries)
       );
       if (outcome.ok) return outcome;
-      again ||= !outcome.definite;
-      return { ...outcome, definite: !again };
+      isInDoubt ||= !outcome.definite;
+      return { ...outcome, definite: !isInDoubt };
     };
   }
 

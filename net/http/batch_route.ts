@@ -60,7 +60,8 @@ export function batchRoute(requests: Pick<Requests, "get" | "put">): Route {
         if (op !== "get") {
           const all = { ...common, ...(w !== undefined && { w }), ...terms };
           const outcome = await requests.put(user, storedKeyOf(key), value, all);
-          return outcome.ok ? { context: toHex(outcome.context) } : shownFailure(outcome);
+          if (!outcome.ok) return shownFailure(outcome);
+          return { context: toHex(outcome.context), ...("sloppy" in outcome && { sloppy: true }) };
         }
         if (answerBytes <= ANSWER_BYTES) {
           const all = { ...common, ...(r !== undefined && { r }) };

@@ -43,6 +43,7 @@ const ITEM =
   "Browsers and most libraries shorten a path that ends with `.` or `..`, so write `/v1/keys/?key=.` for such a key.";
 
 const CONTEXT = "x-denamo-context";
+const SLOPPY = "x-denamo-sloppy";
 const CONTEXT_ANSWER = {
   [CONTEXT]: "Says which versions this answer contains. Send it with the next write of the key.",
 };
@@ -71,7 +72,14 @@ const WRITE_HEADERS = {
 };
 
 const WRITTEN: Readonly<Record<number, Content>> = {
-  204: { description: "Enough replicas have the write on stable storage.", headers: CONTEXT_ANSWER },
+  204: {
+    description: "Enough replicas have the write on stable storage.",
+    headers: {
+      ...CONTEXT_ANSWER,
+      [SLOPPY]: "`true` if too few owners of the key were up, and the write went on without them. A value " +
+        "that it should have replaced may show up as a sibling later. With `strict`, such a write fails instead.",
+    },
+  },
   412: { description: "The condition in `If-Match` or `If-None-Match` is not met. Nothing was written." },
 };
 
@@ -210,7 +218,8 @@ async function write(
   const outcome = await requests.put(user, key, value, { ...terms, ...replaced, ...traceOf(headers) });
   if (!outcome.ok) return failed(outcome);
   const tag = value === null ? {} : { etag: tagOf(outcome.context) };
-  return { status: 204, headers: { ...versionHeaders(outcome.context), ...tag } };
+  const sloppy = "sloppy" in outcome ? { [SLOPPY]: "true" } : {};
+  return { status: 204, headers: { ...versionHeaders(outcome.context), ...tag, ...sloppy } };
 }
 
 /** Returns the content type to store with a value. The default type, `application/octet-stream`, is not stored. */

@@ -109,7 +109,14 @@ export const SCHEMAS = {
     cursor: described(orNull(string), "Send it to get the next keys. Null after the last one."),
   }),
   Operations: { ...list(operation), maxItems: MOST_OPERATIONS },
-  Results: list(record({}, { context, values: list(value), error: failure })),
+  Results: list(
+    record({}, {
+      context,
+      values: list(value),
+      sloppy: described(boolean, "True if a write went on without a quorum of the key's owners."),
+      error: failure,
+    }),
+  ),
   Verdict: verdict,
   Status: record({
     version: string,

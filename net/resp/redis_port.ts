@@ -116,7 +116,8 @@ export class Server {
     const { environment, log } = context;
     this.environment = environment;
     this.log = log;
-    this.requests = new Requests(context, new ContextSeal(options.sealKeys), options.figures, true);
+    const manner = { isPatient: true, isStrict: true };
+    this.requests = new Requests(context, new ContextSeal(options.sealKeys), options.figures, manner);
     this.cursors = new Cursors(environment.random);
     // If the port listens on all addresses of the machine, tell clients the address of the node instead.
     const isEverywhere = host === "0.0.0.0" || host === "::";

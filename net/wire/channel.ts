@@ -36,6 +36,7 @@ export class Channel {
     this.#clock = clock;
     this.#times = times;
     this.writer = new FrameWriter(LIMITS.frameBytes, LIMITS.frameBytes, () => times.stamp(clock.now()));
+    this.writer.stampOf = (localMs) => times.earliestStamp(localMs);
     this.lastReadAt = clock.now();
   }
 

@@ -6,7 +6,8 @@
 import { ByteReader } from "../../actors/runtime/byte_reader.ts";
 import { u32At, u64At } from "../../actors/runtime/bytes.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
-import type { FrameHeader } from "../../actors/runtime/binary.ts";
+import type { FrameHeader, InstantReader } from "../../actors/runtime/binary.ts";
+import { fromWire } from "./sent_at.ts";
 
 /** Size of a frame's prefix: the length of the frame and its checksum. The checksum does not cover the prefix. */
 export const PREFIX_BYTES = 8;
@@ -52,7 +53,7 @@ const SMALL_BYTES = 1024;
  * {@link WireError}. The `FrameReader` uses a single `Frame` again and again, so its contents are valid only until
  * the next call of `FrameReader.next`. Arrays that were read from it stay valid.
  */
-export class Frame extends ByteReader implements FrameHeader {
+export class Frame extends ByteReader implements FrameHeader, InstantReader {
   /** The number that identifies the type of the message. */
   message = 0;
   /** The number of the request to which this message belongs; 0 if there is none. */
@@ -77,6 +78,10 @@ export class Frame extends ByteReader implements FrameHeader {
   get deadline(): number {
     const remainingMs = this.remainingMs === 0 ? LIMITS.defaultDeadlineMs : this.remainingMs;
     return this.sentAt + Math.min(remainingMs, LIMITS.deadlineMs);
+  }
+
+  instantOf(stamp: number): number {
+    return fromWire(stamp, this.sentAt);
   }
 
   /** Used by the `FrameReader`: read the frame whose checksummed part is `[at, end)` of `bytes`. */

@@ -4,6 +4,7 @@
  */
 
 import { crc32c } from "../../actors/runtime/crc32c.ts";
+import type { InstantWriter } from "../../actors/runtime/binary.ts";
 import { ByteWriter } from "../../actors/runtime/byte_writer.ts";
 import { putU32, putU64, u32At, u64At } from "../../actors/runtime/bytes.ts";
 import { FLAG_MORE, FLAG_TRACE, HEADER_BYTES, PREFIX_BYTES, TRACE_BYTES } from "./frame.ts";
@@ -21,7 +22,9 @@ const LARGEST_BUFFER_BYTES = 64 * 1024;
  * A full buffer is replaced by a larger one. If it has the largest size already, it becomes a chunk, and the frame
  * continues in a new buffer. A message that is larger than one frame is cut into several frames when it ends.
  */
-export class FrameWriter extends ByteWriter {
+export class FrameWriter extends ByteWriter implements InstantWriter {
+  /** Converts a local time for the other side. A channel replaces it; by default, the other clock is unknown. */
+  stampOf: (localMs: number) => number = () => 0;
   /** The total size of the finished frames that {@link FrameWriter.take} has not returned yet. */
   sizeBytes = 0;
   /** The largest message that may be written, in bytes. It may take several frames. */

@@ -17,9 +17,9 @@ export function validateHello({ version: theirs, facts }: Hello, own: NodeFacts)
 
 /** Returns an error message that says which end of the connection has the older protocol and must be upgraded. */
 function explainVersions(theirs: Version, { version: own, address }: NodeFacts): string {
-  const older = theirs.major > own.major ? `at ${address}` : "at the other end of this connection";
-  return `${address} speaks protocol ${own.major}.${own.minor}, which does not work with ` +
-    `${theirs.major}.${theirs.minor}: install a newer release of denamo ${older}`;
+  const older = theirs.major > own.major ? `the node at ${address}` : "the connecting side";
+  return `${address} speaks protocol ${own.major}.${own.minor}, and the connecting side speaks ` +
+    `${theirs.major}.${theirs.minor}: ${older} is too old; install a newer release of denamo there`;
 }
 
 /** Check whether another node may connect as a peer. Returns the reason for refusing it, or null if it is accepted. */

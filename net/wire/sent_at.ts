@@ -24,6 +24,9 @@
  * The frame that arrived fastest gives the best estimate. The estimate lags behind the node's clock by the travel time
  * of this frame. So a request always seems a little older than it is, and never younger. To make up for this, the node
  * subtracts {@link ALLOWANCE_MS} from the age of each request.
+ *
+ * The lease of a write (`actors/coordinator/attempts.ts`) gets no such allowance: it must never end later at the node
+ * than at its sender. So it uses a second estimate, which errs only downwards ({@link SendTimes.earliestStamp}).
  */
 
 /**
@@ -34,6 +37,11 @@
 const ALLOWANCE_MS = 200;
 /** The maximum drift between two monotonic clocks, as a fraction of the elapsed time. */
 const DRIFT = 0.001;
+/**
+ * For leases, an old measurement of the other clock loses this fraction of its age when a new one arrives. This is far
+ * more than {@link DRIFT}, because a time daemon may slow a clock down by several percent.
+ */
+const DECAY = 0.25;
 /** Timestamps in frame headers wrap around after this many milliseconds, which is about 50 days. */
 const TURN_MS = 2 ** 32 - 1;
 
@@ -44,6 +52,8 @@ export interface SendTimes {
    * accepted the connection. Returns 0 if the connecting side has no estimate of that clock yet.
    */
   stamp(nowMs: number): number;
+  /** Like `stamp`, for any local time. The clock of the accepting node will show this timestamp by `atMs`. */
+  earliestStamp(atMs: number): number;
   /**
    * Returns when the other side sent a frame. `stamp` is the time in its header, and `nowMs` is the time when this side
    * reads the frame. The result is never later than `nowMs`.
@@ -57,6 +67,10 @@ export class ListeningEnd implements SendTimes {
     return toWire(nowMs);
   }
 
+  earliestStamp(atMs: number): number {
+    return toWire(atMs);
+  }
+
   sentAt(stamp: number, nowMs: number): number {
     if (stamp === 0) return nowMs;
     return nowMs - Math.max(0, difference(nowMs, stamp - 1) - ALLOWANCE_MS);
@@ -67,11 +81,18 @@ export class ListeningEnd implements SendTimes {
 export class DiallingEnd implements SendTimes {
   /** How far the other side's clock is ahead of this side's; null before anything was read. */
   #aheadMs: number | null = null;
+  /** The other side's clock was at least this far ahead at `#heardAt`. */
+  #leastAheadMs: number | null = null;
   #heardAt = 0;
 
   stamp(nowMs: number): number {
     if (this.#aheadMs === null) return 0;
     return toWire(nowMs + this.#aheadMs + DRIFT * (nowMs - this.#heardAt));
+  }
+
+  earliestStamp(atMs: number): number {
+    if (this.#leastAheadMs === null) return 0;
+    return toWire(atMs + this.#leastAheadMs - driftMs(atMs - this.#heardAt));
   }
 
   sentAt(stamp: number, nowMs: number): number {
@@ -80,9 +101,21 @@ export class DiallingEnd implements SendTimes {
     // Network delay can only make a measured clock offset too small. So keep the larger of the old and new offsets.
     const least = (this.#aheadMs ?? found) - DRIFT * (nowMs - this.#heardAt);
     this.#aheadMs = difference(found, least) > 0 ? found : least;
+    const decayed = (this.#leastAheadMs ?? found) - DECAY * (nowMs - this.#heardAt);
+    this.#leastAheadMs = difference(found, decayed) > 0 ? found : decayed;
     this.#heardAt = nowMs;
     return nowMs;
   }
+}
+
+/** How far two monotonic clocks may drift apart in this time. */
+export function driftMs(elapsedMs: number): number {
+  return DRIFT * elapsedMs;
+}
+
+/** Converts a timestamp of this side's clock to a time near `nowMs`. An unknown time (0) counts as long ago. */
+export function fromWire(stamp: number, nowMs: number): number {
+  return stamp === 0 ? -Infinity : nowMs - difference(nowMs, stamp - 1);
 }
 
 /** Converts a time to a timestamp for a frame header. Timestamps start at 1, because 0 means "unknown". */

@@ -6,7 +6,6 @@ import { type ControlCodec, remaining } from "./control_codec.ts";
 import { type Frame, WireError } from "./frame.ts";
 import type { FrameWriter } from "./frame_writer.ts";
 import { CONTROL, CONTROL_REPLY } from "./messages/control.ts";
-import { ADDED } from "../../actors/runtime/protocol_version.ts";
 import { readMessage, traced, writeMessage } from "./messages/message.ts";
 import { KEEP, READ, READ_ANSWER, READ_HINT, STORED, WRITE, WRITE_ANSWER } from "./messages/replicas.ts";
 import { DONE, FAILED, GOT, PUT } from "./messages/key_messages.ts";
@@ -80,7 +79,7 @@ export class EnvelopeCodec {
       }
       case "stored": {
         const { tickets } = envelope.body as Body<CoordinatorProtocol, "stored">;
-        if (tickets.length > 1 && writer.minor >= ADDED.stored) {
+        if (tickets.length > 1) {
           return writeMessage(writer, STORED, { number: 0 }, tickets);
         }
         return tickets.every((number) => writeMessage(writer, WRITE_ANSWER, { number }, { ok: true }));

@@ -9,8 +9,11 @@ import { ByteWriter } from "../../actors/runtime/byte_writer.ts";
 import { concatBytes, encodeUtf8, equalBytes, putU32, u32At } from "../../actors/runtime/bytes.ts";
 import { crc32c } from "../../actors/runtime/crc32c.ts";
 
-/** The version of the format that this code writes, and the highest version that it can read. */
-export const FORMAT_VERSION = 1;
+/**
+ * The version of the format that this code writes and reads. Every data directory has journals, so this version also
+ * changes when the records in them get a new meaning. Then no release can misread the directory of another one.
+ */
+export const FORMAT_VERSION = 2;
 /** Size of a segment's header. It consists of two equal copies, so the header is readable if one copy is damaged. */
 export const SEGMENT_HEADER_BYTES = 64;
 export const RECORD_HEADER_BYTES = 16;

@@ -79,7 +79,7 @@ export function smallNodes(
     });
     const noted = (own = createVersion): typeof createVersion => (local, write) => {
       const outcome = own(local, write);
-      if (outcome.ok && outcome.applied) onCreated(write);
+      if (outcome.ok) onCreated(write);
       return outcome;
     };
     return {

@@ -14,7 +14,7 @@ import {
   u8,
   variants,
 } from "../../../actors/runtime/binary.ts";
-import { equalBytes } from "../../../actors/runtime/bytes.ts";
+import { equalBytes, u32At } from "../../../actors/runtime/bytes.ts";
 import { type Message, message } from "./message.ts";
 
 /** `DNMO`: the first bytes of a hello. */
@@ -75,7 +75,9 @@ export const HELLO: Message<Hello> = {
     introduction.write(writer, hello);
   },
   decode(frame) {
-    const isHello = frame.left >= MAGIC.length && equalBytes(frame.bytes(MAGIC.length), MAGIC);
+    // Frames of the first protocols had no time of sending, so their body begins in that field.
+    const isHello = frame.stamp === u32At(MAGIC, 0) && frame.left >= 4 ||
+      frame.left >= MAGIC.length && equalBytes(frame.bytes(MAGIC.length), MAGIC);
     const version = isHello ? protocolVersion.read(frame) : null;
     if (version?.major !== PROTOCOL_VERSION.major) {
       frame.rest();
