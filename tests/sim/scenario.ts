@@ -5,7 +5,6 @@
 
 import { TWO_RINGS } from "../../actors/gossiper/gossiper.ts";
 import { VOTED } from "../../actors/repair/mover.ts";
-import { decodeUtf8 } from "../../actors/runtime/bytes.ts";
 import { CRASHED } from "../../actors/runtime/cell.ts";
 import { FAULTS, MEMBERSHIP } from "../../actors/simulated/faults.ts";
 import type { SeenMessage } from "../../actors/simulated/wires.ts";
@@ -21,6 +20,7 @@ import { CONNECT_MS, endingOf, indexOf, SETTLE_MS } from "./ending.ts";
 import { type Figure, figuresOf, joinsOf } from "./report/figures.ts";
 import { History, type Operation } from "./checkers/history.ts";
 import { withOneDown } from "./checkers/one_down.ts";
+import { Resent } from "./checkers/resent.ts";
 import { PARTITIONS, type Plan } from "./plans/plan.ts";
 import { REDIS_PORT, stringsOf } from "./redis_strings.ts";
 import { type Cores, smallNodes } from "./small_nodes.ts";
@@ -79,9 +79,7 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
   const stores = new Map<number, Engine>();
   const endsMs: number[] = [];
   let hintActors = 0;
-  /** The request ids for which a node has created a version, and the values for which two versions were created. */
-  const created = new Set<string>();
-  const twice = new Set<string>();
+  const resent = new Resent();
   const durability = new Durability(plan.members);
   let world: Simulation | null = null;
   const cluster = await Cluster.inProcess({
@@ -99,10 +97,7 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
     cores: smallNodes(plan, cores, {
       onStore: (index, store) => stores.set(index, store),
       onHintActor: () => hintActors++,
-      onCreated: ({ requestId, value }) => {
-        if (created.has(requestId) && value !== null) twice.add(decodeUtf8(value));
-        created.add(requestId);
-      },
+      onCreated: (write) => resent.onCreated(write, world?.now() ?? 0),
       watch: (index, engine, directory) => {
         const disk = () => world?.disk(`node${index + 1}`) ?? null;
         return plan.isWatched ? durability.watch(engine, { index, directory, disk }) : engine;
@@ -141,11 +136,8 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
     }
   });
   const { operations } = history;
-  // A node may create a second version long after the client has its answer.
-  for (const operation of operations) {
-    operation.isTwice = operation.value !== null && twice.has(operation.value);
-  }
-  const evidence = { ...evidenceOf(plan, cluster, hintActors), operations, ending };
+  for (const operation of operations) operation.isTwice = resent.isTwice(operation);
+  const evidence = { ...evidenceOf(plan, cluster, hintActors), resent: resent.count, operations, ending };
   violations.push(...durability.violations, ...check(evidence), ...logged);
   const report = {
     plan,

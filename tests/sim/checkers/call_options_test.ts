@@ -64,11 +64,11 @@ Deno.test("the checkers report a replica that keeps an expired value, unless the
     story.put("a", TTL);
     story.final(last, { atMs: [5_000, 5_010] });
     const { ending, ...rest } = story.evidence();
-    const expired = { dot: "a:2", sizeBytes: 1, tombstone: false };
+    const expired = { dot: "ff:2", sizeBytes: 1, tombstone: false };
     const replicas = ending.replicas.map((one) => ({
       ...one,
       answer: "found",
-      version: ["a:2"],
+      version: ["ff:2"],
       siblings: [...one.siblings, expired],
     }));
     return { ...rest, ending: { ...ending, replicas } };

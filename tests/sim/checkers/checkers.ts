@@ -82,8 +82,8 @@ export function check(evidence: Evidence): Violation[] {
 
 /**
  * Count the values that reads showed although they had been replaced, and that the checkers excuse. Such a value
- * was replaced before its own write had ended, and then a retry created it again. denamo allows this
- * (`actors/README.md`, "The life of a write"), but it must stay rare.
+ * was replaced before its own write had ended, and then a re-sent attempt created it again. denamo allows this
+ * (`actors/coordinator/attempts.ts`), but it must stay rare.
  */
 export function lateRetries(evidence: Evidence): number {
   // Count the cases without describing them: a key with many siblings may have very many.

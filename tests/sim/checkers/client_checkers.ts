@@ -41,9 +41,8 @@ export function acknowledgedWritesAreKept({ keys }: Case): Violation[] {
  * concurrent writes. That checker reports missing siblings, and this one reports siblings that should be gone. A
  * write of unknown outcome may be among the siblings or not.
  *
- * Assumes that a write has only one version once it is acknowledged. Before that, a retry may create the write
- * again after it was replaced. If the outcome stays unknown, this may happen at any time ({@link
- * KeyHistory.settled}). `lateRetries` counts such cases.
+ * A re-sent write may take effect twice before its call returns, so it may be back after a concurrent write has
+ * replaced it ({@link KeyHistory.atLeast}). `lateRetries` counts such cases.
  */
 export function siblingsAreConcurrent(evidence: Case): Violation[] {
   return Array.from(returned(evidence), ({ read, write, back }) => ({

@@ -12,6 +12,9 @@ import type { NodeView, ReplicaState, Violation } from "./evidence.ts";
 const SERVING = "serving";
 const UNDER_REPLICATED = "under-replicated";
 
+/** The actor ids of stores begin with these digits. Every other entry of a version vector is a retry marker. */
+const STORE_PREFIX = "ff";
+
 /** Up to this many waiting messages or jobs, and connected clients, are normal: the checker causes some itself. */
 const FEW = 8;
 
@@ -174,7 +177,7 @@ export function nodesAreSound({ ending: { nodes }, losses, members, n }: Case): 
  * Invariant 7: when all calls have ended, no request is under way, mailboxes are empty, and nothing has grown
  * without limit: connections, keys, and entries of version vectors. A vector has one entry for each actor
  * that wrote the key. A store takes a new actor id when it starts and, if disks may lose data, also when it
- * notices a loss.
+ * notices a loss. A vector also has one retry marker for each write that was re-sent.
  *
  * Assumes that the checker is the only client by then. All members are up, so all hints have been delivered
  * and take no space. Almost no background work is left; a little goes on for ever. How much was waiting during
@@ -182,7 +185,7 @@ export function nodesAreSound({ ending: { nodes }, losses, members, n }: Case): 
  * of hint stores.
  */
 export function nothingPilesUp(
-  { ending: { nodes, replicas }, keys, losses, members, starts }: Case,
+  { ending: { nodes, replicas }, keys, losses, members, starts, resent = 0 }: Case,
 ): Violation[] {
   const violations: Violation[] = [];
   for (const view of nodes) {
@@ -201,9 +204,11 @@ export function nothingPilesUp(
     if (store.engine.keys > keys.size) say("more keys than were ever written", `${store.engine.keys}`);
   }
   const writers = new Set(replicas.flatMap(({ version }) => version.map((entry) => counted(entry)[0])));
-  const most = starts * (losses ? 2 : 1);
-  if (writers.size > most) {
-    const detail = `${writers.size} actors in version vectors, ${starts} starts`;
+  const stores = [...writers].filter((actor) => actor.startsWith(STORE_PREFIX)).length;
+  const markers = writers.size - stores;
+  if (stores > starts * (losses ? 2 : 1) || markers > resent) {
+    const detail =
+      `${stores} stores after ${starts} starts, ${markers} retry markers of ${resent} re-sent writes`;
     violations.push({ checker: "version vectors grow", detail });
   }
   return violations;

@@ -40,8 +40,8 @@ Deno.test("the checkers find nothing wrong with a healthy cluster of any size", 
 
 Deno.test("the checkers report replicas that differ, are missing, or cannot be read at the end of a simulation", () => {
   const differ = "replicas differ";
-  assertEquals(spoiled((e) => replica(e).version[0] = "a:9"), [differ]);
-  assertEquals(spoiled((e) => replica(e).version.push("b:1")), [differ]);
+  assertEquals(spoiled((e) => replica(e).version[0] = "ff:9"), [differ]);
+  assertEquals(spoiled((e) => replica(e).version.push("ffb:1")), [differ]);
   const other = "a replica holds other than what is read";
   assertEquals(spoiled((e) => replica(e).siblings[0]!.sizeBytes++), [differ, other]);
   assertEquals(spoiled((e) => e.ending.replicas.pop()), ["not 3 replicas"]);
@@ -78,7 +78,7 @@ Deno.test("the checkers report replicas that agree with each other but not with 
   assertEquals(spoil((siblings) => siblings[0]!.tombstone = true), [other]);
   assertEquals(spoil((siblings) => siblings.push({ ...siblings[0]! })), [other]);
   const bury = (siblings: { dot: string; sizeBytes: number; tombstone: boolean }[]) =>
-    siblings.push({ dot: "a:1", sizeBytes: 0, tombstone: true });
+    siblings.push({ dot: "ff:1", sizeBytes: 0, tombstone: true });
   assertEquals(spoil(bury), []); // the story has one delete
   assertEquals(spoil((siblings) => bury(siblings) + bury(siblings)), ["more tombstones than deletes"]);
   const denied = spoiled((e) => {
@@ -86,8 +86,8 @@ Deno.test("the checkers report replicas that agree with each other but not with 
     for (const { siblings } of e.ending.replicas) bury(siblings);
   });
   assertEquals(denied, ["more tombstones than deletes"]);
-  assertEquals(spoil((siblings) => siblings[0]!.dot = "a:3"), ["a clock lacks a sibling"]);
-  assertEquals(spoil((siblings) => siblings[0]!.dot = "b:1"), ["a clock lacks a sibling"]);
+  assertEquals(spoil((siblings) => siblings[0]!.dot = "ff:3"), ["a clock lacks a sibling"]);
+  assertEquals(spoil((siblings) => siblings[0]!.dot = "ffb:1"), ["a clock lacks a sibling"]);
 });
 
 Deno.test("the checkers report nodes with different rings or members", () => {
@@ -161,7 +161,7 @@ Deno.test("the checkers report requests, messages, hints, connections and keys t
 Deno.test("the checkers report a version vector that has too many entries", () => {
   const actors = (count: number, losses = false) =>
     spoiled((e) => {
-      const more = Array.from({ length: count - 1 }, (_, index) => `b${index}:1`);
+      const more = Array.from({ length: count - 1 }, (_, index) => `ff${index}:1`);
       for (const { version } of e.ending.replicas) version.push(...more);
     }, { losses });
   assertEquals(actors(3), []);
@@ -170,12 +170,21 @@ Deno.test("the checkers report a version vector that has too many entries", () =
   assertEquals(actors(7, true), ["version vectors grow"]);
 });
 
+Deno.test("the checkers allow one retry marker for each write that was re-sent, and no more", () => {
+  const marked = (resent: number) =>
+    spoiled((e) => {
+      for (const { version } of e.ending.replicas) version.push("01:256", "02:2");
+    }, { resent });
+  assertEquals(marked(2), []);
+  assertEquals(marked(1), ["version vectors grow"]);
+});
+
 Deno.test("each violation that the checkers report names the affected key or node, and fits on one line", () => {
   const evidence = honest();
-  replica(evidence).version[0] = "a:9";
+  replica(evidence).version[0] = "ff:9";
   node(evidence).status.store.notWhole = 2;
   const [differ, incomplete] = check(evidence);
   assertEquals(differ?.key, "k");
   assertEquals(incomplete?.detail, "11111111: 2 partitions");
-  assert(!differ!.detail.includes("\n") && differ!.detail.includes("a:9"));
+  assert(!differ!.detail.includes("\n") && differ!.detail.includes("ff:9"));
 });

@@ -124,6 +124,8 @@ export interface Evidence {
    * that it has delivered hints.
    */
   readonly starts: number;
+  /** How many writes were re-sent and then created a version (default 0). Each may leave one retry marker. */
+  readonly resent?: number;
   /**
    * The number of nodes that were away or slow at times, if nothing else went wrong; absent if something else did.
    */

@@ -63,7 +63,7 @@ export interface Operation {
   error: string | null;
   /** Whether the call asked all replicas after everything had healed. */
   readonly isFinal: boolean;
-  /** Whether the write was retried, and two nodes had each created a version of it when it was acknowledged. */
+  /** Whether the write was re-sent, and took effect twice (`resent.ts`). A read may then have seen only one version. */
   isTwice?: boolean;
 }
 

@@ -6,9 +6,8 @@
  * bound for the writes that the context of a read covers. Contexts give the writes a partial order: a write with
  * the context of a read replaced everything that the read covers, and everything that those writes had replaced.
  *
- * - `atLeast(read)`, the lower bound: the writes that the read showed and that were settled ({@link
- *   KeyHistory.settled}), the writes that it must have known ({@link KeyHistory.known}), and everything that all
- *   these had replaced.
+ * - `atLeast(read)`, the lower bound: the writes that the read showed and that took effect only once, the writes that
+ *   it must have known ({@link KeyHistory.known}), and everything that all these had replaced.
  * - `atMost(read)`, the upper bound: the writes that the read showed, all deletes that may have happened by
  *   then (a tombstone is not shown), all values that may have expired by then, and everything that all these
  *   may have replaced.
@@ -34,7 +33,7 @@ export const NONE: Writes = 0n;
 
 /** Properties of the history that decide what its operations were promised. */
 export type Terms = Pick<Evidence, "n" | "losses" | "restores" | "sloppy" | "clockErrorMs"> & {
-  /** Whether a write counts as one version even before its outcome is known; see {@link KeyHistory.settled}. */
+  /** Whether to make no allowance for writes that took effect twice. */
   readonly strict?: boolean;
 };
 
@@ -47,6 +46,8 @@ export class KeyHistory {
   /** The type of the key. */
   readonly type: KeyType | undefined;
   readonly #terms: Terms;
+  /** The writes that took effect at most once. */
+  readonly #once: Writes;
   /** The calls that may have changed when a value expires. */
   readonly #changes: readonly Operation[];
   /** The index into `writes` of the write with this value. */
@@ -73,6 +74,7 @@ export class KeyHistory {
     this.#terms = terms;
     this.reads = operations.filter(({ kind, outcome }) => kind === "get" && outcome === "ok");
     this.writes = operations.filter(({ kind }) => kind === "put" || kind === "del");
+    this.#once = this.#where(({ isTwice }) => terms.strict || !isTwice);
     this.#changes = operations.filter(({ kind, outcome }) => kind === "expire" && outcome !== "failed");
     this.type = typeOf(operations[0]?.key ?? "");
     for (const read of this.reads) this.#causes.set(read.id, read);
@@ -195,26 +197,13 @@ export class KeyHistory {
   }
 
   /**
-   * The writes that were acknowledged before a read began, and that have only one version. Any other write may
-   * still be retried. The retry has the same request id but creates another version, and contexts from earlier
-   * reads do not cover that version. If a write has two versions, a read may have seen only the one that was not
-   * acknowledged (987004059, 1800600361). denamo promises at most one sibling for each request id, but not
-   * that there is one.
+   * The writes that the context of a read certainly covers.
+   *
+   * This is the only allowance for a re-sent write: if it took effect twice, a read may have shown the first version,
+   * and its context does not cover the second. The allowance ends for every read that must have known the write.
    */
-  settled(read: Operation): Writes {
-    const { strict = false } = this.#terms;
-    return this.#where(({ outcome, endMs, isTwice = false }) =>
-      strict || outcome === "ok" && endMs < read.startMs && !isTwice
-    );
-  }
-
-  /** The writes that the context of a read certainly covers. */
   readonly atLeast = (read: Operation): Writes =>
-    memoized(
-      this.#atLeast,
-      read,
-      () => this.shown(read) & this.settled(read) | this.known(read) | this.stale(read),
-    );
+    memoized(this.#atLeast, read, () => this.shown(read) & this.#once | this.known(read) | this.stale(read));
 
   /** The writes that the context of a read may cover. */
   readonly atMost = (read: Operation): Writes =>

@@ -42,20 +42,9 @@ export async function withOneDown(
       });
     });
   };
-  // The write may have gone to the dead node first, which may have stored it. Before another node stores it, R
-  // replicas must say that they do not know it. If R = N, this is impossible. Then the write fails with unknown
-  // outcome, and the client writes again.
-  const write = (key: string) => {
-    const put = () => client.put(key, "one is down");
-    const again = (error: unknown) => {
-      if (isSpared(quorum.r) || !(error instanceof DenamoError) || error.definite) throw error;
-      return put();
-    };
-    return put().catch(again);
-  };
   for (const key of keysOf(plan)) {
     if (isSpared(quorum.r)) await attempt("read", key, () => client.get(key));
-    if (isSpared(quorum.w)) await attempt("written", key, () => write(key));
+    if (isSpared(quorum.w)) await attempt("written", key, () => client.put(key, "one is down"));
   }
   await client.close();
   return failed;

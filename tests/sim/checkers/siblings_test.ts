@@ -5,7 +5,7 @@
 
 import { assertEquals } from "../../../actors/runtime/testing/assert.ts";
 import { lateRetries } from "./checkers.ts";
-import { Story, verdict } from "./testing/story.ts";
+import { Story, type Told, verdict } from "./testing/story.ts";
 
 const LOST = "an acknowledged write is lost";
 const SIBLING = "a replaced value is a sibling";
@@ -144,28 +144,20 @@ Deno.test("the checkers report a deleted value that comes back, and accept a val
   });
 });
 
-Deno.test("the checkers accept that a deleted or overwritten value reappears if its put was still pending and could be retried", () => {
-  const story = (outcome: "ok" | "unknown") => (k: Story) => {
-    k.put("a", { atMs: [0, 500], outcome });
+Deno.test("the checkers let a deleted value reappear only if its put took effect twice, and had not returned yet", () => {
+  const story = (put: Told) => (k: Story) => {
+    k.put("a", { atMs: [0, 500], ...put });
     k.del({ after: k.get(["a"], { atMs: [100, 110] }), atMs: [200, 210] });
     k.get(["a"], { atMs: [600, 610] });
     k.final(["a"], { atMs: [700, 710] });
   };
-  verdict([], story("ok"));
-  verdict([], story("unknown"));
-  verdict([], (k) => {
-    k.put("a", { outcome: "unknown" });
-    k.put("b", { after: k.get(["a"]) });
-    k.final(["a", "b"]); // the outcome of a is unknown, so a may still be retried
-  });
-  verdict([BACK], (k) => {
-    k.put("a", { atMs: [0, 50] });
-    k.del({ after: k.get(["a"], { atMs: [100, 110] }), atMs: [200, 210] });
-    k.get(["a"], { atMs: [600, 610] });
-    k.final([], { atMs: [700, 710] });
-  });
+  verdict([], story({ isTwice: true }));
+  verdict([], story({ isTwice: true, outcome: "unknown" }));
+  verdict([BACK], story({}));
+  verdict([BACK], story({ outcome: "unknown" }));
+  verdict([BACK], story({ isTwice: true, atMs: [0, 50] }));
   const told = new Story();
-  story("ok")(told);
+  story({ isTwice: true })(told);
   assertEquals(lateRetries(told.evidence()), 2);
 });
 

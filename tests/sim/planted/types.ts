@@ -21,7 +21,7 @@ import type { KeyType } from "../plans/key_types.ts";
 import type { PlannedCall } from "../plans/plan.ts";
 import { type Bug, type Plant, SHORT_MS, TWO_OF_THREE } from "./bug.ts";
 import { brittle, fault, withFaults } from "./timetable.ts";
-import { creating } from "./versions.ts";
+import { creating, withOldActorId } from "./versions.ts";
 
 /** Replaces functions in the replica store of every node. */
 function store(core: Partial<ReplicaStoreCore>): Plant {
@@ -180,7 +180,7 @@ export const TYPE_BUGS: readonly Bug[] = [
     name: "a restarted store adds increments under its old actor id, and has forgotten its sum",
     breaks: "two different sums have the same name, and one of them vanishes",
     plan: RESTARTING,
-    plant: () => store({ newActorId: (_, node) => node }),
+    plant: withOldActorId,
   },
   {
     name: "increments that were added up in one entry still count in their own entries",

@@ -7,7 +7,7 @@
 import { type Clock, type Dot, EMPTY_CLOCK, withDot } from "../../../actors/objects/version_vector.ts";
 import { createVersion, type Sibling, type StoredObject } from "../../../actors/objects/object.ts";
 import { merge } from "../../../actors/objects/merge.ts";
-import { NONE } from "../../../actors/objects/replaced.ts";
+import { STORE_PREFIX } from "../../../actors/objects/ids.ts";
 import { REPLICA_STORE_CORE, type ReplicaStoreCore } from "../../../actors/replica_store/options.ts";
 import { APART, type Bug, OPTIONS, type Plant, TORN } from "./bug.ts";
 
@@ -48,7 +48,7 @@ function sorted(siblings: readonly Sibling[]): Sibling[] {
 
 /** The smallest clock that covers all dots of the siblings. */
 function clockOf({ siblings }: StoredObject): Clock {
-  return siblings.flatMap(({ dot, also = [] }) => [dot, ...also]).reduce(withDot, EMPTY_CLOCK);
+  return siblings.map(({ dot }) => dot).reduce(withDot, EMPTY_CLOCK);
 }
 
 /** Keeps only the new version, without the siblings that it does not replace. */
@@ -62,12 +62,9 @@ function mergeWithoutClock(a: StoredObject, b: StoredObject): StoredObject {
   return { ...merge(a, b), siblings: sorted([...a.siblings, ...b.siblings]) };
 }
 
-/**
- * Removes all knowledge of replaced writes: the clock covers only the siblings, and the list of replaced
- * requests is empty.
- */
+/** Removes all knowledge of replaced writes: the clock covers only the siblings. */
 function forgetful(object: StoredObject): StoredObject {
-  return { clock: clockOf(object), siblings: object.siblings, replaced: NONE };
+  return { clock: clockOf(object), siblings: object.siblings };
 }
 
 /** Removes the expiry times of all values. */
@@ -94,21 +91,20 @@ function latest(object: StoredObject): StoredObject {
   return { ...object, siblings: [siblings.reduce((a, b) => b.wallMs > a.wallMs ? b : a)] };
 }
 
-/** A request id that belongs to this dot alone. */
-export function requestOf({ actor, counter }: Dot): string {
-  return actor.slice(0, 16) + counter.toString(16).padStart(16, "0");
-}
-
-/** Merges as if two versions from the same request were two writes. */
-function mergeWithoutRequests(a: StoredObject, b: StoredObject): StoredObject {
+/** Merges without the filter that drops the first attempt of a re-sent write. */
+function mergeKeepingAbandoned(a: StoredObject, b: StoredObject): StoredObject {
   const all = [...a.siblings, ...b.siblings];
   const masked = ({ clock, siblings }: StoredObject): StoredObject => ({
     clock,
-    siblings: siblings.map((one) => ({ ...one, requestId: requestOf(one.dot) })),
-    replaced: NONE,
+    siblings: siblings.map((one) => ({ ...one, requestId: one.dot.actor })),
   });
-  const { clock, siblings, replaced } = merge(masked(a), masked(b));
-  return { clock, siblings: siblings.map(({ dot }) => all.find((one) => isSame(one.dot, dot))!), replaced };
+  const { clock, siblings } = merge(masked(a), masked(b));
+  return { clock, siblings: siblings.map(({ dot }) => all.find((one) => isSame(one.dot, dot))!) };
+}
+
+/** Lets every store take the same actor id at each start. */
+export function withOldActorId(): Plant {
+  return store({ newActorId: (_, node) => STORE_PREFIX + node.slice(STORE_PREFIX.length) });
 }
 
 /** Bugs in creating and merging versions. */
@@ -196,23 +192,20 @@ export const VERSION_BUGS: readonly Bug[] = [
   },
   {
     name: "two coordinators create two versions for the same request",
-    breaks: "a retried write appears as two siblings (Riak's put forwarded twice)",
+    breaks: "without a retry marker, a re-sent write appears as two siblings (Riak's put forwarded twice)",
     plan: TORN,
-    plant: () =>
-      store({
-        createVersion: (local, write) => createVersion(local, { ...write, requestId: requestOf(write.dot) }),
-      }),
+    plant: () => store({ createVersion: (local, write) => createVersion(local, { ...write, attempt: 0 }) }),
   },
   {
-    name: "a merge keeps both versions of a retried write",
-    breaks: "a retried write appears as two siblings",
-    plan: { ...TORN, from: 3 },
-    plant: () => store({ merge: mergeWithoutRequests }),
+    name: "a merge keeps the first attempt of a write, despite its retry marker",
+    breaks: "a re-sent write stays as two siblings",
+    plan: TORN,
+    plant: () => store({ merge: mergeKeepingAbandoned }),
   },
   {
     name: "a store that has lost its counter uses its old actor id again",
     breaks: "two writes get the same dot, and one of them vanishes (Riak's kv679)",
     plan: { ...APART, faults: ["wipe", "kill", "majority"] },
-    plant: () => store({ newActorId: (_, node) => node }),
+    plant: withOldActorId,
   },
 ];

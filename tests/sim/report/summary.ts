@@ -68,8 +68,8 @@ export class Totals {
   }
 
   /**
-   * Whether too many histories had a late retry. Single cases are allowed, because a node remembers a limited
-   * number of requests. But if they are not rare, a node forgets too much. The check counts histories, because one
+   * Whether too many histories had a late retry. Single cases are allowed, because a re-sent write may take effect
+   * twice. But if they are not rare, senders give up on nodes too early. The check counts histories, because one
    * history may have many late retries.
    */
   get areRetriesLate(): boolean {

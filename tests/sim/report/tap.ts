@@ -119,7 +119,8 @@ export const READINGS: ReadonlyMap<number, Reading> = new Map([
     text: [
       put.value ? `= ${shown(put.value)}` : "(delete)",
       ...(put.w ? [`W ${put.w}`] : []),
-      ...(["forwarded", "replace", "again"] as const).filter((flag) => put[flag]),
+      ...(["forwarded", "replace"] as const).filter((flag) => put[flag]),
+      ...(put.attempt ? [`attempt ${put.attempt}`] : []),
     ].join(", "),
     asks: "request",
   })),

@@ -88,8 +88,8 @@ const CONVERSATION: readonly [way: string, bytes: Uint8Array, words: string][] =
   ["c>n1", frameOf(PUT, put, 2), "put key1 = c0.1"],
   [
     "n1>n2",
-    frameOf(PUT, { ...put, value: null, w: 1, forwarded: true }, 3),
-    "put key1 (delete), W 1, forwarded",
+    frameOf(PUT, { ...put, value: null, w: 1, forwarded: true, attempt: 2 }, 3),
+    "put key1 (delete), W 1, forwarded, attempt 2",
   ],
   ["n2>n1", frameOf(WRITE, { ...place, stamp: 0, key, object: value }, 7), "write key1"],
   ["n1>n2", frameOf(WRITE_ANSWER, { ok: true }, 7), "write-answer key1 ok"],

@@ -160,12 +160,12 @@ export function honestEnding(
       // A key that holds nothing but tombstones has been collected.
       const isGone = values.every((value) => value === null);
       const siblings = (isGone ? [] : values).map((value, index) => ({
-        dot: `a:${index + 1}`,
+        dot: `ff:${index + 1}`,
         sizeBytes: value?.length ?? 0,
         tombstone: value === null,
       }));
       const isMissing = siblings.length === 0;
-      const version = isMissing ? [] : [`a:${siblings.length}`];
+      const version = isMissing ? [] : [`ff:${siblings.length}`];
       return { key, node, answer: isMissing ? "missing" : "found", version, siblings };
     })
   );

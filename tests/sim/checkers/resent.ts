@@ -1,0 +1,47 @@
+/**
+ * Finds the writes that took effect twice. Clients cannot see this, so the stores report each version that they create.
+ * The checkers make one allowance for such a write ({@link Operation.isTwice}).
+ */
+
+import { decodeUtf8 } from "../../../actors/runtime/bytes.ts";
+import type { Write } from "../../../actors/objects/object.ts";
+import type { Operation } from "./history.ts";
+
+/** The attempts of one write that have created a version. */
+interface Created {
+  readonly value: string | null;
+  /** When each attempt first created a version, by the number of the attempt. */
+  readonly attempts: Map<number, number>;
+}
+
+/** Records which attempts of each write have created a version. */
+export class Resent {
+  readonly #byRequest = new Map<string, Created>();
+
+  /** Record that a store has created a version at the true time `atMs`. */
+  onCreated(
+    { requestId, value, attempt = 0 }: Pick<Write, "requestId" | "value" | "attempt">,
+    atMs: number,
+  ): void {
+    const created = this.#byRequest.get(requestId) ??
+      { value: value && decodeUtf8(value), attempts: new Map<number, number>() };
+    if (!created.attempts.has(attempt)) created.attempts.set(attempt, atMs);
+    this.#byRequest.set(requestId, created);
+  }
+
+  /** The number of writes for which a re-sent attempt has created a version. */
+  get count(): number {
+    return [...this.#byRequest.values()].filter(({ attempts }) => Math.max(...attempts.keys()) > 0).length;
+  }
+
+  /**
+   * Whether several attempts of a put have created a version, and the newest did so before the put was acknowledged.
+   * An older attempt may come later, because the retry marker drops its version.
+   */
+  isTwice({ value, outcome, endMs }: Pick<Operation, "value" | "outcome" | "endMs">): boolean {
+    return value !== null && this.#byRequest.values().some(({ value: own, attempts }) => {
+      if (attempts.size < 2 || own !== value) return false;
+      return outcome !== "ok" || attempts.get(Math.max(...attempts.keys()))! <= endMs;
+    });
+  }
+}
