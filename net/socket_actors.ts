@@ -1,5 +1,6 @@
 /** Creates the actors of a node that use sockets, and connects them with the rest of the node. */
 
+import type { NodeId } from "../actors/objects/ids.ts";
 import type { CoordinatorProtocol, PortProtocol } from "../actors/coordinator/coordinator_protocol.ts";
 import type { GossiperProtocol } from "../actors/gossiper/gossiper_protocol.ts";
 import type { LeadProtocol } from "../actors/lead/lead_protocol.ts";
@@ -57,6 +58,8 @@ export function outsideOf(materials: Materials, ports: Ports): Outside {
   state.ports = ["listener", ...others.map(({ name }) => name)];
   state.dial = (member) => void system.ref<PeersProtocol>("peers").tell("heard", { node: member });
   const control = new ControlCodec(CONTROL, () => env.clock.now());
+  const onBusy = (node: NodeId) =>
+    void system.ref<CoordinatorProtocol>("coordinator").tell("peerBusy", { node });
   return {
     dashboard: httpPort && dashboardOf(httpPort.options, facts.address),
     others: {
@@ -78,6 +81,7 @@ export function outsideOf(materials: Materials, ports: Ports): Outside {
         state.transport = transport;
         system.setTransport(transport);
       },
+      onBusy,
       onPeer: (member, event, code, forgotten = null) => {
         if (state.isDuplicate(member, code)) {
           end(state, system, `${duplicate(state)}, as member ${member} reports`);
@@ -107,6 +111,7 @@ export function outsideOf(materials: Materials, ports: Ports): Outside {
           if (facts.isMember(peer.nodeId)) await state.starts.onIntroduced(peer);
         },
         onPeer: state.dial,
+        onBusy,
         isCurrent: (user) => access.isCurrent(user),
         figures,
         sealKeys: () => secureNetworkOf(env)?.sealKeys ?? [],

@@ -23,6 +23,7 @@ import type { Budget } from "../repair/budget.ts";
 import type { RingManagerProtocol } from "../ring_manager/ring_protocol.ts";
 import type { CoordinatorCore } from "./coordinator_core.ts";
 import { DeliveryUnderWay } from "./delivery.ts";
+import { LargeWrites } from "./large_writes.ts";
 import { Nodes } from "./nodes.ts";
 import { GetUnderWay } from "./get_request.ts";
 import { type PutTerms, PutUnderWay } from "./put_request.ts";
@@ -102,6 +103,7 @@ export class Coordinator {
   readonly #lingering = new Set<GetUnderWay>();
   /** Maps the sender's number of each recently forwarded attempt to its request id, to detect duplicate messages. */
   readonly #forwarded = new Recent<number, RequestId>(LIMITS.recentRequests);
+  readonly #large = new LargeWrites<UnderWay>();
   #nextTicket: number;
   /** N, R and W, each limited to the number of members. */
   #quorum: Quorum;
@@ -153,7 +155,9 @@ export class Coordinator {
           this.#begin(new DeliveryUnderWay(delivery, this.#nextTicket++, this.nodes, report))
         ),
       liveness: ({ node, liveness }) => this.onLiveness(node, liveness),
+      peerBusy: ({ node }) => this.nodes.onBusy(node, true),
       peerLost: ({ node }) => {
+        this.nodes.onBusy(node, false);
         for (const request of this.#underWay.values()) {
           request.onPeerLost(node);
           this.#settle(request);
@@ -193,7 +197,9 @@ export class Coordinator {
     const request = this.context.tracer.follow("write", received);
     if (request.attempt) request.span?.set({ retry: true });
     const terms = this.#admit(request, "W", request.w === 0 ? this.#quorum.w : request.w);
-    if (terms !== null) this.#begin(new PutUnderWay(request, terms, this.#nextTicket++, this));
+    if (terms === null) return;
+    const put = new PutUnderWay(request, terms, this.#nextTicket++, this);
+    this.#begin(put, this.#large.admit(put, value?.length ?? 0, forwarded));
   }
 
   /** Returns the quorum that a request must meet. If the request cannot begin, sends a refusal and returns null. */
@@ -231,9 +237,9 @@ export class Coordinator {
     return null;
   }
 
-  #begin(request: UnderWay): void {
+  #begin(request: UnderWay, isItsTurn = true): void {
     this.#underWay.set(request.ticket, request);
-    request.start();
+    if (isItsTurn) request.start();
     this.#settle(request);
     this.#armSweep();
   }
@@ -282,6 +288,7 @@ export class Coordinator {
   #forget(request: UnderWay): void {
     this.#underWay.delete(request.ticket);
     if (this.#lingering.size > 0) this.#lingering.delete(request as GetUnderWay);
+    for (const next of this.#large.end(request)) this.#begin(next);
   }
 
   // --- answers of replicas ---------------------------------------------------------------------------------

@@ -279,6 +279,8 @@ export type CoordinatorProtocol = OriginProtocol & {
    * replica store has restarted and has lost data. Never sent to a peer.
    */
   peerLost: [{ node: NodeId }, void];
+  /** Much data is flowing to or from a member, and its answers have to wait behind it. Never sent to a peer. */
+  peerBusy: [{ node: NodeId }, void];
   /** The gossiper's view of a member has changed. Never sent to a peer. */
   liveness: [{ node: NodeId; liveness: Liveness }, void];
   /** Send a hint to its recipients, and return the result. Never sent to a peer. */

@@ -141,7 +141,15 @@ export class GetUnderWay {
     const message = code === "quorum-unmet"
       ? shortage
       : `${answered} of ${needed} needed replicas answered the read in time`;
-    this.#answer({ ok: false, code, message, definite: true, answered, needed });
+    const isOverloaded = code === "quorum-unmet" && this.#read.isOverloaded;
+    this.#answer({
+      ok: false,
+      code: isOverloaded ? "overloaded" : code,
+      message,
+      definite: true,
+      answered,
+      needed,
+    });
   }
 
   #answer(outcome: GetOutcome): void {

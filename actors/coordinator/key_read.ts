@@ -17,7 +17,7 @@ import type { OpenSpan } from "../runtime/tracing.ts";
 import type { Nodes } from "./nodes.ts";
 import type { Place } from "./place.ts";
 import type { ReadQuorum } from "./read_quorum.ts";
-import { LOST_MS, Resend } from "./resend.ts";
+import { carryMs, LOST_MS, Resend } from "./resend.ts";
 
 /** The conditions under which a read succeeds. */
 export interface ReadTerms {
@@ -26,6 +26,8 @@ export interface ReadTerms {
   readonly sloppy: boolean;
   /** Whether to wait until the deadline for nodes that do not answer. By default, the read gives up after a second. */
   readonly patient?: boolean;
+  /** For the read of a write: the size of the value. A large value gives the nodes more time to answer. */
+  readonly valueBytes?: number;
 }
 
 /** The shortest time that a read waits for the first R replicas before it also asks the remaining ones. */
@@ -44,6 +46,8 @@ export class KeyRead {
   /** Decides when to repeat the read at nodes that have not answered. Null until the read has taken `LATE_MS`. */
   #resend: Resend | null = null;
   #answerBytes = 0;
+  /** How many replicas were too busy to answer. */
+  #busy = 0;
   /** Whether this read was also sent to nodes that may hold hints for the replicas that are away. */
   #isWide = false;
   /** The replicas in the order in which they are asked. The first `#asked` of them were asked already. */
@@ -77,8 +81,9 @@ export class KeyRead {
   #ask(count: number): void {
     while (this.#asked < count) {
       const replica = this.#order[this.#asked++]!;
-      if (!this.nodes.read(replica, this.#read)) this.quorum.add(replica, SILENT);
-      else if (!this.nodes.isDown(replica)) continue;
+      if (!this.nodes.read(replica, this.#read)) {
+        this.#add(replica, { ok: false, code: this.nodes.whyUnsent(replica) });
+      } else if (!this.nodes.isDown(replica)) continue;
       else this.quorum.doubt(replica);
       this.#widen();
       this.#askOthers();
@@ -97,8 +102,13 @@ export class KeyRead {
     if ("object" in answer && answer.object !== null) {
       this.#answerBytes = Math.max(this.#answerBytes, answer.object.length);
     }
-    this.quorum.add(node, answer);
+    this.#add(node, answer);
     if (!answer.ok || this.isSettled && !this.quorum.enough()) this.#askOthers();
+  }
+
+  #add(node: NodeId, answer: ReadAnswer): void {
+    if (!answer.ok && answer.code === "overloaded" && this.quorum.silent().includes(node)) this.#busy++;
+    this.quorum.add(node, answer);
   }
 
   onPeerLost(node: NodeId): void {
@@ -147,12 +157,19 @@ export class KeyRead {
 
   /** Whether a node has not answered for so long that this read no longer waits for it. */
   isLost(node: NodeId): boolean {
-    return this.nodes.isLost(node, this.askedAt) && !this.terms.patient;
+    const patienceMs = LOST_MS + carryMs(this.terms.valueBytes ?? 0);
+    return this.nodes.isLost(node, this.askedAt, patienceMs) && !this.terms.patient;
   }
 
   /** Whether at least one more node may still answer. */
   get isAwaited(): boolean {
     return [...this.quorum.silent(), ...this.quorum.silentStandIns()].some((node) => !this.isLost(node));
+  }
+
+  /** Whether R replicas could answer if none were too busy. Then the read fails as `overloaded`, and may be repeated. */
+  get isOverloaded(): boolean {
+    return this.#busy > 0 &&
+      this.#busy + this.quorum.possible((node) => this.isLost(node)) >= this.terms.needed;
   }
 
   /** The error message for a read that fails because fewer than R replicas can answer. */

@@ -4,7 +4,7 @@
  *
  * The gossiper reports members that are down, but only after some seconds. A request cannot wait that long. A node
  * that has answered nothing for a second after it was asked counts as lost. It is then probed regularly, to see
- * whether it is back.
+ * whether it is back. A node is only busy, and not silent, while large messages are flowing to it or from it.
  */
 
 import type { HintStoreProtocol } from "../handoff/handoff_protocol.ts";
@@ -39,6 +39,8 @@ interface Peer {
   readonly coordinator: Ref<CoordinatorProtocol>;
   /** When the node last answered any message. */
   answeredAt: number;
+  /** When a part of a large message last got through, to the node or from it. */
+  busyAt: number;
   /** How long the node usually takes to answer a request: a moving average. */
   usualMs: number;
   probedAt: number;
@@ -160,6 +162,7 @@ export class Nodes {
         hints: this.context.ref({ node, actor: "hint_store" }),
         coordinator: this.context.ref({ node, actor: "coordinator" }),
         answeredAt: -Infinity,
+        busyAt: -Infinity,
         usualMs: 0,
         probedAt: -Infinity,
       };
@@ -192,10 +195,11 @@ export class Nodes {
 
   /**
    * Whether a node counts as lost: it has answered nothing for `patienceMs` since it was asked. The node stays lost
-   * until its next answer.
+   * until its next answer. A request with a large value has much more patience. It does not rely on the verdict of
+   * other requests, because large values can keep a node from answering for a second.
    */
   isLost(node: NodeId, askedAt: number, patienceMs: number = LOST_MS): boolean {
-    if (this.lost.has(node)) return true;
+    if (this.lost.has(node) && (patienceMs < 2 * LOST_MS || this.#down.has(node))) return true;
     if (node === this.self) return false;
     const silentMs = this.silentMs(node, askedAt);
     // Ping a silent node. If only this request was lost, the node answers the ping, and so does not count as failed.
@@ -207,7 +211,20 @@ export class Nodes {
   /** How long a node has answered nothing: the time since its last answer, or since `askedAt` if that was later. */
   silentMs(node: NodeId, askedAt: number): number {
     if (this.isHeldUp()) return 0;
-    return this.now() - Math.max(askedAt, this.#peer(node).answeredAt);
+    const { answeredAt, busyAt } = this.#peer(node);
+    return this.now() - Math.max(askedAt, answeredAt, busyAt);
+  }
+
+  /** Called when a part of a large message has got through (`isBusy`), or when the connection has broken. */
+  onBusy(node: NodeId, isBusy: boolean): void {
+    if (!isBusy && !this.#peers.has(node)) return;
+    this.#peer(node).busyAt = isBusy ? this.now() : -Infinity;
+    if (isBusy) this.lost.delete(node);
+  }
+
+  /** Why a message to this node could not be sent: the queue to a busy node is full, or there is no connection. */
+  whyUnsent(node: NodeId): "overloaded" | "unavailable" {
+    return this.now() - this.#peer(node).busyAt < LOST_MS ? "overloaded" : "unavailable";
   }
 
   /** Called when a node has answered. `begunAt` is the time when the answered request began; null if it is unknown. */

@@ -46,7 +46,7 @@ import type {
   PutSuccess,
 } from "./coordinator_protocol.ts";
 import { Replication } from "./replication.ts";
-import { LOST_MS } from "./resend.ts";
+import { carryMs, LOST_MS } from "./resend.ts";
 
 export interface PutTerms extends ReadTerms {
   /** The read quorum, for a write that first asks the replicas which versions of the key exist. */
@@ -62,6 +62,8 @@ const FINAL = ["bad-context", "too-many-siblings", "too-large", "not-a-number", 
 
 /** The phase of a write. `work` keeps track of the requests of this phase and their answers. */
 type Phase =
+  /** A large write waits for its turn (`large_writes.ts`). */
+  | { readonly name: "waiting"; readonly work: null }
   | { readonly name: "asking"; readonly work: KeyRead }
   | { readonly name: "creating"; readonly work: Creation }
   | { readonly name: "catching-up"; readonly work: KeyRead }
@@ -69,6 +71,7 @@ type Phase =
   | { readonly name: "replicating"; readonly work: Replication; readonly success: PutSuccess }
   | { readonly name: "answered"; readonly work: null };
 
+const WAITING: Phase = { name: "waiting", work: null };
 const ANSWERED: Phase = { name: "answered", work: null };
 const NOBODY: readonly NodeId[] = [];
 
@@ -81,7 +84,7 @@ export class PutUnderWay {
   readonly begunAt: number;
   /** Whether a replica has a newer ring than this node. The write starts again when that ring arrives here. */
   outdated = false;
-  #phase!: Phase;
+  #phase = WAITING;
   place!: Place;
   /** The nodes that were asked, in this order, to create the new version of the key. */
   tried: NodeId[] = [];
@@ -347,18 +350,20 @@ export class PutUnderWay {
   expire(): void {
     const phase = this.#phase;
     if (this.settled) return;
+    if (phase === WAITING) return this.#failLate();
     const answered = phase.name === "replicating" ? phase.work.quorum.answered : 0;
     this.#answer({ ok: false, ...this.nodes.core.expiry(answered, this.terms.needed) });
   }
 
   #ask(): void {
-    const work = this.#read({ ...this.terms, needed: this.terms.r }, true);
+    const work = this.#read(this.terms.r, true);
     this.#phase = { name: "asking", work };
     this.#endQuestion(work);
   }
 
-  #read(terms: ReadTerms, withoutValues: boolean): KeyRead {
-    const { key, deadline, span } = this.request;
+  #read(needed: number, withoutValues: boolean): KeyRead {
+    const { request: { key, value, deadline, span }, terms: { sloppy, patient = false } } = this;
+    const terms = { needed, sloppy, patient, valueBytes: value?.length ?? 0 };
     const read = new KeyRead(this.nodes, { key, deadline, ticket: this.ticket, withoutValues }, terms, span);
     this.place = read.place; // the ring may have changed
     return read;
@@ -372,10 +377,11 @@ export class PutUnderWay {
     const isShort = state === "impossible";
     if (isShort && sloppy && question.isAwaited) return;
     this.heard = question.heard;
-    // Without R replicas, go on only if enough nodes have answered to store the write.
-    if (isShort && !(sloppy && this.heard.length >= w)) {
+    // Without R replicas, go on only if they are away, not just busy, and enough nodes have answered to store the write.
+    if (isShort && !(sloppy && !question.isOverloaded && this.heard.length >= w)) {
+      const code = question.isOverloaded ? "overloaded" : "quorum-unmet";
       const { shortage: message, quorum: { answered } } = question;
-      this.#lastFailure = { ok: false, code: "quorum-unmet", message, definite: true, answered, needed: r };
+      this.#lastFailure = { ok: false, code, message, definite: true, answered, needed: r };
       if (request.replace) return this.#giveUp();
       // Skip the replicas that did not answer the read: they would not answer a request to create the version either.
       this.tried.push(this.nodes.self, ...this.place.replicas.filter((node) => question.isLost(node)));
@@ -394,8 +400,7 @@ export class PutUnderWay {
    */
   #catchUp(): void {
     this.coordinator.renew(this); // a new request number: late answers without values are ignored
-    const terms = { ...this.terms, needed: this.place.replicas.length };
-    const work = this.#read(terms, false);
+    const work = this.#read(this.place.replicas.length, false);
     this.#phase = { name: "catching-up", work };
     this.#endCatchUp(work);
   }
@@ -410,7 +415,8 @@ export class PutUnderWay {
     // should try the write.
     const isHeard = read.heard.some((node) => node !== self);
     const isAnswerMissing = !isHeard && this.terms.needed > 1 && this.place.replicas.length > 1;
-    const patienceMs = CATCH_UP_MS + (isAnswerMissing ? LOST_MS : 0);
+    const patienceMs = CATCH_UP_MS +
+      (isAnswerMissing ? LOST_MS + carryMs(this.request.value?.length ?? 0) : 0);
     if (read.isAwaited && this.nodes.now() < read.askedAt + patienceMs && !this.#hasCaughtUp(read)) return;
     if (isAnswerMissing) {
       const message = "no other replica of the key answers";

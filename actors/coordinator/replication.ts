@@ -30,7 +30,7 @@ interface ReplicationOptions {
 
 /** After a write has waited this long, the coordinator starts checking whether W acknowledgements are possible. */
 const LATE_MS = 100;
-const UNSENT: WriteAnswer = { ok: false, code: "unavailable", definite: true };
+const UNSENT = { ok: false, code: "unavailable", definite: true } as const;
 const LOST: WriteAnswer = { ok: false, code: "unavailable", definite: false };
 
 export class Replication {
@@ -70,7 +70,7 @@ export class Replication {
       if (isStored && replica === nodes.self || nodes.write(replica, this.#write)) continue;
       this.#isHopeful = false;
       this.quorum.doubt(replica);
-      this.quorum.add(replica, UNSENT);
+      this.quorum.add(replica, { ...UNSENT, code: nodes.whyUnsent(replica) });
     }
     this.#findStandIns();
   }

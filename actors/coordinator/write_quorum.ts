@@ -235,14 +235,17 @@ export class WriteQuorum {
   }
 
   /**
-   * The failure code: `timeout` if the quorum could still be met. Otherwise `overloaded` or `ring-changing` if all
-   * replicas refused with that code, and else `quorum-unmet`.
+   * The failure code: `timeout` if the quorum could still be met. Otherwise `overloaded` if it is missed only because
+   * replicas were too busy, `ring-changing` if all replicas refused with that code, and else `quorum-unmet`.
    */
-  #code(isLost?: (node: NodeId) => boolean): FailureCode {
+  #code(isLost: (node: NodeId) => boolean = () => false): FailureCode {
     if (!this.impossible(isLost)) return "timeout";
-    const [refusal, ...more] = new Set(this.#replicas.map((replica) => this.#refusal(replica)));
-    const isUseful = refusal === "overloaded" || refusal === "ring-changing";
-    return isUseful && more.length === 0 ? refusal : "quorum-unmet";
+    const isUp = (node: NodeId) =>
+      this.#refusal(node) === "overloaded" || (this.#answerOf(node)?.ok ?? !isLost(node));
+    if (this.#isMet(isUp)) return "overloaded";
+    return this.#replicas.every((node) => this.#refusal(node) === "ring-changing")
+      ? "ring-changing"
+      : "quorum-unmet";
   }
 
   /** The reason with which a node refused the write; null if the node may have stored it. */

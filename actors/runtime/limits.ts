@@ -81,6 +81,8 @@ export const LIMITS = {
   peerOutputBytes: 64 * MIB,
   /** Client requests that one coordinator handles at the same time. Further requests are answered with `overloaded`. */
   requestsInFlight: 16384,
+  /** Total size of the large values that one coordinator writes at the same time. Further large writes wait. */
+  largeWriteBytes: 16 * MIB,
   /** Maximum size of an atomic batch of changes to a store. */
   batchBytes: 48 * MIB,
   /**
@@ -167,6 +169,7 @@ const RELATIONS = {
   "a value must fit an object": LIMITS.valueBytes < LIMITS.objectBytes,
   "merged version vectors must fit clockEntries": LIMITS.newClockEntries * 4 <= LIMITS.clockEntries,
   "retry markers must leave room for stores": LIMITS.markedClockEntries < LIMITS.newClockEntries,
+  "a value must fit the large writes": LIMITS.valueBytes <= LIMITS.largeWriteBytes,
   "an object must fit a batch": LIMITS.objectBytes + 64 * KIB <= LIMITS.batchBytes,
   "a batch must fit the backlog": LIMITS.batchBytes <= LIMITS.journalBacklogBytes,
   "a segment must fit the reserve": LIMITS.segmentBytes + 4 * MIB <= LIMITS.reserveBytes,

@@ -196,14 +196,19 @@ export class Calls {
 
   /** Begin the next attempt of a write, and stop listening for the answer to the last one. */
   #beginAttempt(link: Link, pending: Pending, retries: Retries, now: number) {
-    if (pending.createBy !== 0) {
+    if (pending.leaseMs > 0) {
+      if (pending.awaited.length > 0) retries.lengthen();
       for (const silent of pending.awaited.splice(0)) silent.inFlight--;
       this.#pending.delete(pending.number);
       this.#pending.set(pending.number = ++this.#last, pending);
     }
+    pending.leaseMs = retries.leaseMs(this.#patienceMs, pending.deadline - now);
+    link.allowSilence(pending.leaseMs);
     // After a long pause, the client knows the node's clock less exactly. The node's lease is shorter by that much.
-    const leaseMs = retries.nextLeaseMs(this.#patienceMs) + driftMs(now - link.channel.lastReadAt);
-    const createBy = pending.createBy = Math.min(pending.deadline, now + leaseMs);
+    const createBy = Math.min(
+      pending.deadline,
+      now + pending.leaseMs + driftMs(now - link.channel.lastReadAt),
+    );
     return { attempt: retries.begin(createBy) || undefined, createBy };
   }
 
@@ -285,16 +290,24 @@ export class Calls {
     if (failure.definite || failure.code !== "unavailable") pending.call.retries?.end(failure.definite);
     const afterMs = this.#clock.now() - pending.sentAt;
     this.#hedges.observe(afterMs);
-    if (failure.isLate && pending.createBy < pending.deadline) return this.#place(pending);
+    if (failure.isLate && pending.sentAt + pending.leaseMs < pending.deadline) {
+      pending.call.retries?.lengthen();
+      return this.#place(pending);
+    }
     pending.refusals = [...pending.refusals, { link, failure, afterMs }];
     const failures = pending.refusals.map(({ failure }) => failure);
     if (pending.call.kind === "once" || this.#core.isAnswer(failures)) return this.#fail(pending, failure);
     if (!this.#isHopeful(pending)) this.#place(pending);
   }
 
-  /** Whether an answer may still come: at least one responsive node has received the call and not answered yet. */
-  #isHopeful({ awaited }: Pending): boolean {
-    return awaited.some((link) => this.fitnessOf(link) !== FITNESS.silent);
+  /**
+   * Whether an answer may still come: at least one responsive node has received the call and not answered yet. A write
+   * waits for a silent node for the length of its lease, because sending it again to a busy cluster adds to the load.
+   */
+  #isHopeful({ awaited, leaseMs }: Pending): boolean {
+    return awaited.some((link) =>
+      this.fitnessOf(link) !== FITNESS.silent || link.quietMs + BEAT_MS <= leaseMs
+    );
   }
 
   onLost(link: Link): void {

@@ -48,6 +48,8 @@ export class Link {
   /** The number of consecutive periodic checks in which the node was silent although the client expected an answer. */
   #quietBeats = 0;
   #heardAt = 0;
+  /** The client closes the connection after this much silence. */
+  #giveUpMs = GIVE_UP_MS;
   #faults = 0;
   #restsUntil = -Infinity;
 
@@ -112,11 +114,22 @@ export class Link {
     if (aliveAt > this.#heardAt || this.inFlight === 0 && this.#quietBeats < pingBeats) {
       this.#heardAt = aliveAt;
       this.#quietBeats = 0;
+      if (this.inFlight === 0) this.#giveUpMs = GIVE_UP_MS;
       return;
     }
     this.#quietBeats++;
     if (this.#quietBeats === pingBeats) this.channel.send(PING, { number: 0 }, null);
-    if (this.#quietBeats * BEAT_MS >= GIVE_UP_MS) this.channel.close(`silent for ${GIVE_UP_MS} ms`);
+    if (this.quietMs >= this.#giveUpMs) this.channel.close(`silent for ${this.quietMs} ms`);
+  }
+
+  /** How long the node has been silent although the client expects an answer. */
+  get quietMs(): number {
+    return this.#quietBeats * BEAT_MS;
+  }
+
+  /** Keep the connection through this much silence, because the node is about to get a write that may take so long. */
+  allowSilence(silenceMs: number): void {
+    this.#giveUpMs = Math.max(this.#giveUpMs, silenceMs);
   }
 
   /** Record that the node was too slow or failed to serve a call. `afterMs` is the time that it took to refuse. */

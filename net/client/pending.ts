@@ -1,5 +1,6 @@
 import { Attempts, CLIENT_STEP } from "../../actors/coordinator/attempts.ts";
 import type { PutBody } from "../../actors/coordinator/coordinator_protocol.ts";
+import { carryMs } from "../../actors/coordinator/resend.ts";
 import type { OperatorProtocol } from "../../actors/operator/operator_protocol.ts";
 import type { AskKind } from "../../actors/runtime/messages.ts";
 import type { Channel } from "../wire/channel.ts";
@@ -31,20 +32,25 @@ export interface Call<T extends { readonly ok: true }> {
   read(frame: Frame): T | ClientFailure;
 }
 
-/** The speed at which a lease expects a value to reach its node, in bytes per millisecond: 16 MiB per second. */
-const BYTES_PER_MS = 2 ** 24 / 1_000;
-
 /** The attempts of a client for one write, and the length of their leases. */
 export class Retries extends Attempts {
-  #leases = 0;
+  #factor = 1;
 
   constructor(readonly valueBytes: number) {
     super(0, CLIENT_STEP);
   }
 
-  /** The next lease, in milliseconds. It doubles with each attempt, so that a write gets through at a busy node. */
-  nextLeaseMs(patienceMs: number): number {
-    return (patienceMs + this.valueBytes / BYTES_PER_MS) * 2 ** this.#leases++;
+  /**
+   * The length of the next lease, in milliseconds. A large value adds the time to carry it, but at most half of the time
+   * that the call has left. So another node can still be tried.
+   */
+  leaseMs(patienceMs: number, remainingMs: number): number {
+    return this.#factor * (patienceMs + Math.min(carryMs(this.valueBytes), remainingMs / 2));
+  }
+
+  /** Doubles the lease, because a node has needed more time. So a write gets through even if all nodes are slow. */
+  lengthen(): void {
+    this.#factor *= 2;
   }
 }
 
@@ -64,8 +70,8 @@ export class Pending {
   refusals: readonly Refusal[] = [];
   /** Whether a node may have executed the call, although no node has confirmed that. */
   inDoubt = false;
-  /** The end of the lease that this call has given to its newest attempt. */
-  createBy = 0;
+  /** The length of the lease that this call has given to its newest attempt; 0 if it has given none. */
+  leaseMs = 0;
   /** The failure of a write that is held back until its lease ends, because a node may still execute the write. */
   failure: ClientFailure | null = null;
 

@@ -1,13 +1,13 @@
-/** Tests of clients that prefer members in their own zone. Some nodes or clients speak an older protocol. */
+/** Tests of clients that prefer members in their own zone. */
 
-import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals } from "../../actors/runtime/testing/assert.ts";
 import { Simulation } from "../../actors/simulated/simulation.ts";
 import { Client } from "./client.ts";
 import type { ConnectOptions } from "./client_options.ts";
 import { PROTOCOL_VERSION, type Version } from "../../actors/runtime/protocol_version.ts";
 import { addressOf, ringOf, TestNode } from "../testing/harness.ts";
 
-const OLD: Version = { major: 3, minor: 0 };
+const NEWER: Version = { ...PROTOCOL_VERSION, minor: PROTOCOL_VERSION.minor + 1 };
 const ZONES = ["east", "west", "north"];
 
 function zoneOf(node: number): string {
@@ -116,18 +116,10 @@ Deno.test("if no member is in a client's zone, the client spreads its calls over
   assertEquals(zones.nodes.map(({ seen }) => seen.length).filter((count) => count > 0), [10, 10, 10]);
 });
 
-for (const [node, client] of [[OLD, PROTOCOL_VERSION], [PROTOCOL_VERSION, OLD], [OLD, OLD]] as const) {
-  Deno.test(`if a client speaks protocol 3.${client.minor} and the nodes 3.${node.minor}, calls work, but zones are ignored`, async () => {
+Deno.test("a client finds the members of its zone if the nodes or the client speak a newer minor version", async () => {
+  for (const [node, version] of [[NEWER, PROTOCOL_VERSION], [PROTOCOL_VERSION, NEWER]] as const) {
     const zones = await Zones.start(9, () => node);
-    const asked = await zones.asked(await zones.connect(2, { zone: "west", core: { version: client } }));
-    assert(asked["north"]! > 0, JSON.stringify(asked));
-  });
-}
-
-Deno.test("a client learns from members with a newer protocol version in which zones the older members are", async () => {
-  const zones = await Zones.start(9, (node) => zoneOf(node) === "west" ? OLD : PROTOCOL_VERSION);
-  const client = await zones.connect(2, { zone: "west" });
-  await zones.asked(client);
-  await zones.simulation.runFor(1_000);
-  assertEquals(await zones.asked(client), { west: 30 });
+    const client = await zones.connect(2, { zone: "west", core: { version } });
+    assertEquals(await zones.asked(client), { west: 30 });
+  }
 });

@@ -316,6 +316,7 @@ export class Connections {
     this.#peers.get(nodeId)?.channel.close("the peer has connected again");
     const session = new PeerSession(channel, facts, this.#codec, this.options, this.context.log);
     this.#peers.set(nodeId, session);
+    channel.onBusy = () => this.options.onBusy?.(nodeId);
     this.options.onPeer(nodeId);
     try {
       const reason = await channel.run((frame) => session.onFrame(frame), () => session.pause());

@@ -55,6 +55,8 @@ export interface ListenerOptions {
   readonly figures?: RequestFigures;
   /** Called when a peer has connected. */
   readonly onPeer: (node: NodeId) => void;
+  /** Called now and then while large messages arrive from a peer. */
+  readonly onBusy?: (node: NodeId) => void;
   /** Called when a node tries to connect with the same cluster name as this node, but another cluster id. */
   readonly onOtherCluster?: (address: string) => void;
   /** Called when two processes use one node id, because someone has copied a data directory. */

@@ -32,6 +32,8 @@ export interface PeerOptions {
    * its data directory, `forgotten` is the process start that the peer remembers and the directory lacks.
    */
   readonly onPeer: (node: NodeId, event: PeerEvent, code?: string, forgotten?: ProcessStart | null) => void;
+  /** Called now and then while large messages get through to the member. */
+  readonly onBusy?: (node: NodeId) => void;
 }
 
 /** Keeps a connection to one member, even if the member restarts or moves to another address. */
@@ -198,6 +200,7 @@ export class Peer {
     this.#wasRefused = false;
     this.#complaint = "";
     this.#channel = channel;
+    channel.onBusy = () => this.options.onBusy?.(this.node);
     const early = this.#early ?? [];
     this.#early = null;
     const now = this.context.environment.clock.now();

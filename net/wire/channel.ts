@@ -15,12 +15,19 @@ import { DiallingEnd, type SendTimes } from "./sent_at.ts";
 /** A socket write that takes this long has waited for the peer to read. When it ends, the peer is known to be alive. */
 const WAITED_MS = 1;
 
+/** A connection is busy while a message of this size or more is on its way. It says so at most once in `BUSY_MS`. */
+const BUSY_BYTES = 64 * 1024;
+const BUSY_MS = 50;
+
 /** A connection that reads and writes frames. Only small frames are accepted until the handshake is over. */
 export class Channel {
   /** Collects outgoing frames until {@link Channel.flush} sends them. */
   readonly writer: FrameWriter;
   /** When this side last read something or, if it has read nothing yet, when the channel was created. */
   lastReadAt: number;
+  /** Called now and then while large messages get through, in either direction. Other messages wait behind them. */
+  onBusy: (() => void) | null = null;
+  #busyAt = -Infinity;
   readonly #connection: Connection;
   readonly #clock: Clock;
   readonly #reader = new FrameReader(LIMITS.handshakeBytes);
@@ -156,6 +163,13 @@ export class Channel {
   #fed(count: number): void {
     this.#reader.fed(count);
     this.lastReadAt = this.#clock.now();
+    if (this.#reader.waitingBytes >= BUSY_BYTES) this.#sayBusy(this.lastReadAt);
+  }
+
+  #sayBusy(now: number): void {
+    if (now < this.#busyAt + BUSY_MS) return;
+    this.#busyAt = now;
+    this.onBusy?.();
   }
 
   #next(): Frame | null {
@@ -190,7 +204,10 @@ export class Channel {
             const since = this.#clock.now();
             const count = await this.#connection.write(at === 0 ? chunk : chunk.subarray(at));
             const now = this.#clock.now();
-            if (now - since >= WAITED_MS) this.#tookAt = now;
+            if (now - since >= WAITED_MS) {
+              this.#tookAt = now;
+              if (this.#writingBytes >= BUSY_BYTES) this.#sayBusy(now);
+            }
             at += count;
             this.#writingBytes -= count;
           }

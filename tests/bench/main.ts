@@ -14,6 +14,7 @@ import { RealTerminal } from "../../cli/terminal.ts";
 import { duringJoin, steady } from "./endurance.ts";
 import { type Layer, timeLayers } from "./layers.ts";
 import { compare, type Compared, type FloorScenario, runFloor } from "./floor.ts";
+import { largeValues } from "./large_values.ts";
 import type { LoadPlan, Measured, Scenario, Target } from "./load.ts";
 import { straightToOwners } from "./owners.ts";
 import { hottest } from "./profile.ts";
@@ -45,7 +46,7 @@ const OTHER_FLAGS = {
   rounds: defaulted(kind.integer(1, 100), 3, "redis, etcd, owners: how often each side is measured"),
   seconds: optional(
     kind.integer(1, 1e6),
-    "steady: how long it runs (600); join: how long each part runs (30)",
+    "steady: how long it runs (600); join: how long each part runs (30); values: the limit of a call (60)",
   ),
   rate: defaulted(kind.integer(1, 1e6), 3_000, "steady: writes per second"),
 };
@@ -57,6 +58,7 @@ const OTHERS: Readonly<Record<string, (flags: Values<typeof OTHER_FLAGS>) => Pro
   owners: ({ rounds }) => straightToOwners(rounds),
   steady: ({ seconds = 600, rate }) => steady(seconds, rate),
   join: ({ seconds = 30 }) => duringJoin(seconds),
+  values: ({ seconds = 60 }) => largeValues(seconds),
 };
 
 /** The keys of each round begin this much higher. No round writes as many keys. */
