@@ -101,8 +101,9 @@ export class DiallingEnd implements SendTimes {
     // Network delay can only make a measured clock offset too small. So keep the larger of the old and new offsets.
     const least = (this.#aheadMs ?? found) - DRIFT * (nowMs - this.#heardAt);
     this.#aheadMs = difference(found, least) > 0 ? found : least;
-    const decayed = (this.#leastAheadMs ?? found) - DECAY * (nowMs - this.#heardAt);
-    this.#leastAheadMs = difference(found, decayed) > 0 ? found : decayed;
+    // The decay may exceed a turn of the clock, so it must stay out of `difference`.
+    const gainMs = difference(this.#leastAheadMs ?? found, found) - DECAY * (nowMs - this.#heardAt);
+    this.#leastAheadMs = found + Math.max(0, gainMs);
     this.#heardAt = nowMs;
     return nowMs;
   }
