@@ -114,7 +114,7 @@ async function begin(more: Partial<HintStoreOptions> = {}) {
     },
     createVersion(requestId: string) {
       const value = encodeUtf8("created here");
-      const write = { value, crc32c: crc32c(value), context: null, requestId, deadline: 1e9 };
+      const write = { value, crc32c: crc32c(value), context: null, requestId, attempt: 0, createBy: 1e9 };
       ref.tell("createVersion", { ...placed, ...write, ticket: 1, caughtUp: false });
     },
     discard: (hints: readonly Hint[], isOutdated = false) =>

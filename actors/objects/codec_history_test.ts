@@ -9,7 +9,7 @@ import { concatBytes, equalBytes } from "../runtime/bytes.ts";
 import { assert, assertEquals, assertThrows } from "../runtime/testing/assert.ts";
 import { sizeBytes } from "./object.ts";
 import { includes, merge } from "./merge.ts";
-import { decodeObject, encodeObject, inThisVersion, ObjectFormatError } from "./codec.ts";
+import { decodeObject, encodeObject, ObjectFormatError } from "./codec.ts";
 import { objectsOfOneKey } from "../replica_store/testing/history.ts";
 
 function refused(bytes: Uint8Array, why: string): void {
@@ -66,7 +66,7 @@ Deno.test("object codec: damaged bytes are either refused, or are the exact enco
           assert(error instanceof ObjectFormatError);
           return;
         }
-        assert(equalBytes(encodeObject(decoded), inThisVersion(bytes)));
+        assert(equalBytes(encodeObject(decoded), bytes));
       },
     ),
     { numRuns: 5000 },

@@ -8,7 +8,6 @@ import { merge } from "./merge.ts";
 import { decodeObject, encodeObject, ObjectFormatError } from "./codec.ts";
 import { objectHash } from "./hash.ts";
 import { decodeTally, encodeTally } from "./tally_codec.ts";
-import { ENTRY_BYTES, NONE, withWrites } from "./replaced.ts";
 import { clockOf } from "./testing/objects.ts";
 
 const A = "a1".repeat(16);
@@ -27,7 +26,7 @@ function object(over: Partial<Sibling> = {}, clock = clockOf({ actor: A, counter
     wallMs: 1_700_000_000_000,
     ...over,
   };
-  return { clock, siblings: [sibling], replaced: NONE };
+  return { clock, siblings: [sibling] };
 }
 
 /** The positions of fields in the encoding of {@link object}. */
@@ -35,13 +34,12 @@ const AT = {
   clockCount: 1,
   actor: 3,
   counter: 19,
-  replaced: 27,
-  siblings: 29,
-  index: 33,
-  dot: 35,
-  flags: 43,
-  wall: 48,
-  length: 56,
+  siblings: 27,
+  index: 31,
+  dot: 33,
+  flags: 41,
+  wall: 46,
+  length: 54,
 };
 
 function refused(bytes: Uint8Array, why: string): void {
@@ -73,21 +71,10 @@ Deno.test("object codec: the largest counter and time, large values and long clo
   assertEquals(index.siblings[0]!.dot, { actor: A, counter: 2 });
 });
 
-Deno.test("object codec: a sibling can have several version ids (dots), and an empty or unsorted list of them is refused", () => {
-  const clock = clockOf({ actor: A, counter: 9 }, { actor: B, counter: 7 });
-  const also = [{ actor: A, counter: 5 }, { actor: B, counter: 7 }];
-  const of = object({ also }, clock);
-  const encoded = encodeObject(of);
-  assertEquals(encoded.length, sizeBytes(of));
-  assertEquals(decodeObject(encoded), of);
-  const tombstone = object({ also, tombstone: true, value: new Uint8Array(0), crc32c: 0 }, clock);
-  assertEquals(decodeObject(encodeObject(tombstone)), tombstone);
-  refused(encodeObject(object({ also: [also[1]!, also[0]!] }, clock)), "ids of a sibling are not sorted");
-  refused(
-    encodeObject(object({ also: [{ actor: A, counter: 2 }] }, clock)),
-    "ids of a sibling are not sorted",
-  );
-  refused(encodeObject(object({ also: [] }, clock)), "but has only one");
+Deno.test("object codec: an object without siblings is encoded, and keeps its version vector", () => {
+  const empty = { ...object(), siblings: [] };
+  const encoded = encodeObject(empty);
+  assertEquals([decodeObject(encoded), encoded.length], [empty, sizeBytes(empty)]);
 });
 
 Deno.test("object codec: a decoded value is a view of the encoded bytes, not a copy", () => {
@@ -120,7 +107,7 @@ Deno.test("object codec: the encoding keeps the time at which a sibling expires"
 Deno.test("object codec: every combination of optional fields decodes correctly, and each combination has a different hash", () => {
   const entry = { actor: A, counter: 2, total: "1.5", seenCounter: 1, seenTotal: "-3" };
   const options: Partial<Sibling> = {
-    also: [{ actor: B, counter: 7 }],
+    replacedMs: 3,
     expiresMs: 5,
     contentType: "text/plain; charset=utf-8",
     ageMs: 1,
@@ -167,7 +154,7 @@ Deno.test("object codec: an optional field with a wrong value is refused", () =>
 
 Deno.test("object codec: if bytes break a rule of the layout, they are refused with the right error", () => {
   refused(new Uint8Array(0), "cut short");
-  refused(patched(0, [3]), "the object has format 3");
+  for (const format of [1, 2, 4]) refused(patched(0, [format]), `the object has format ${format}`);
   refused(patched(AT.counter, [0, 0, 0, 0, 0, 0, 0, 0]), "a counter of 0");
   refused(patched(AT.counter, [0, 0x20, 0, 0, 0, 0, 0, 0]), "past 2^53-1");
   refused(patched(AT.dot, [0, 0, 0, 0, 0, 0, 0, 0]), "a counter of 0");
@@ -177,20 +164,8 @@ Deno.test("object codec: if bytes break a rule of the layout, they are refused w
   refused(patched(AT.flags, [1]), "the object has a tombstone that contains a value");
   refused(patched(AT.wall, [0xff]), "past 2^53-1");
   refused(patched(AT.length, [0xff, 0xff, 0xff, 0xff]), "cut short");
-  refused(patched(AT.replaced, [0xff, 0xff]), "cut short");
-  refused(patched(AT.siblings, [0, 0, 0, 0]), "no siblings");
-  const replaced = withWrites(NONE, [{ requestId: R, wallMs: 1 }, { requestId: R, wallMs: 2 }]);
-  const listing = (list: Uint8Array) => encodeObject({ ...object(), replaced: list });
-  assertEquals(decodeObject(listing(replaced)).replaced, replaced);
-  refused(
-    listing(concatBytes(replaced.subarray(ENTRY_BYTES), replaced.subarray(0, ENTRY_BYTES))),
-    "out of order",
-  );
-  refused(listing(concatBytes(replaced, replaced.subarray(ENTRY_BYTES))), "out of order");
-  const many = Array.from({ length: LIMITS.replacedRequests + 1 }, (_, n) => {
-    return withWrites(NONE, [{ requestId: R, wallMs: n }]);
-  });
-  refused(listing(concatBytes(...many)), `over ${LIMITS.replacedRequests}`);
+  refused(patched(AT.siblings, [0, 0, 0, 0]), "bytes too many");
+  refused(patched(AT.siblings, [0, 0, 0, 2]), "too short for its number of siblings");
   refused(
     encodeObject(object({ tombstone: true, value: new Uint8Array(0), crc32c: 1 })),
     "the object has a tombstone that contains a value",
@@ -199,7 +174,7 @@ Deno.test("object codec: if bytes break a rule of the layout, they are refused w
   refused(encodeObject(object({}, two.toReversed())), "the entries of the version vector are not sorted");
   refused(encodeObject(object({}, [two[0]!, two[0]!])), "the entries of the version vector are not sorted");
   const [sibling] = object().siblings;
-  const of = (...siblings: Sibling[]) => encodeObject({ clock: two, siblings, replaced: NONE });
+  const of = (...siblings: Sibling[]) => encodeObject({ clock: two, siblings });
   refused(of(sibling!, sibling!), "siblings out of order");
   const earlier = { ...sibling!, dot: { actor: A, counter: 1 } };
   refused(of(sibling!, earlier), "siblings out of order");
@@ -219,26 +194,6 @@ Deno.test("FAULTS 27: a clock of 100,000 entries, or with one entry more than th
     (_, n) => ({ actor: n.toString(16).padStart(32, "0"), counter: 1 }),
   );
   assertThrows(() => encodeObject(object({}, huge)), RangeError);
-});
-
-Deno.test("object codec: objects in format version 1 can be read, and have the same hash as in version 2", () => {
-  const idOf = (n: number) => n.toString(16).padStart(32, "0");
-  const writes = [3, 2, 1].map((n) => ({ requestId: idOf(n), wallMs: 1_700_000_000_000 }));
-  const present = { ...object(), replaced: withWrites(NONE, writes) };
-  const encoded = encodeObject(present);
-  const entries = [1, 2, 3].map((n) =>
-    fromHex((1_700_000_000_000).toString(16).padStart(16, "0") + idOf(n))!
-  );
-  const old = concatBytes(
-    Uint8Array.of(1),
-    encoded.subarray(1, AT.siblings),
-    ...entries,
-    encoded.subarray(AT.siblings + present.replaced.length),
-  );
-  assertEquals(old.length, encoded.length + 3 * 9);
-  assertEquals(decodeObject(old), present);
-  assertEquals(objectHash(utf8.encode("foo"), old), objectHash(utf8.encode("foo"), encoded));
-  for (let length = 0; length < old.length; length++) refused(old.subarray(0, length), "");
 });
 
 Deno.test("object codec: the example in storage/FORMAT.md is correct", () => {

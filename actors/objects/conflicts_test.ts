@@ -1,6 +1,5 @@
 import { assertEquals } from "../runtime/testing/assert.ts";
 import { replacedBy, shownValues, unseen, youngest } from "./conflicts.ts";
-import { NONE } from "./replaced.ts";
 
 /** A sibling that this actor wrote at this time. Its value is the actor's name. */
 const sibling = (actor: string, wallMs: number, expiresMs?: number) => ({
@@ -18,7 +17,7 @@ function shown(
   siblings: ReturnType<typeof sibling>[],
   nowMs: number | null,
 ) {
-  const { values } = shownValues(policy, { clock: [], siblings, replaced: NONE }, () => nowMs);
+  const { values } = shownValues(policy, { clock: [], siblings }, () => nowMs);
   return values.map(({ value }) => new TextDecoder().decode(value));
 }
 
@@ -43,7 +42,7 @@ Deno.test("conflicts: an expired value is not shown, unless the current time is 
 Deno.test("conflicts: with last-write-wins, a write replaces all siblings; those that its client never saw are counted", () => {
   const tombstone = { ...sibling("c", 1), tombstone: true };
   const clock = ["a", "b", "c"].map((actor) => ({ actor, counter: 1 }));
-  const held = { clock, siblings: [sibling("a", 1), sibling("b", 1), tombstone], replaced: NONE };
+  const held = { clock, siblings: [sibling("a", 1), sibling("b", 1), tombstone] };
   const seen = [{ actor: "a", counter: 1 }];
   const cases = [["siblings", held], ["siblings", null], ["last-write-wins", null], [
     "last-write-wins",
@@ -55,7 +54,7 @@ Deno.test("conflicts: with last-write-wins, a write replaces all siblings; those
 
 /** The value that a reader gets if it expects only one. */
 function single(...siblings: ReturnType<typeof sibling>[]) {
-  const found = youngest(shownValues("siblings", { clock: [], siblings, replaced: NONE }, () => 0));
+  const found = youngest(shownValues("siblings", { clock: [], siblings }, () => 0));
   return new TextDecoder().decode(found?.value);
 }
 

@@ -30,17 +30,13 @@ function objectOf(deleted = 2): StoredObject {
 
 Deno.test("object hash: a flipped bit changes the hash, unless the bit is in a value (values have their own checksums)", () => {
   const [first] = objectOf().siblings;
-  const retried = { ...first!, dot: { actor: "bb".repeat(16), counter: 1 } };
-  const renamed = merge(objectOf(), {
-    clock: [retried.dot],
-    siblings: [retried],
-    replaced: new Uint8Array(0),
-  });
-  for (const object of [objectOf(), objectOf(4), renamed]) {
+  const resent = { ...first!, dot: { actor: first!.requestId, counter: 256 }, replacedMs: 1 };
+  const marked = merge(objectOf(), { clock: [resent.dot], siblings: [resent] });
+  for (const object of [objectOf(), objectOf(4), marked, { ...marked, siblings: [] }]) {
     const record = encodeObject(object).slice();
     const hashOf = (key: Uint8Array) => encodeHash(objectHash(key, record)).toHex();
     const hash = hashOf(KEY);
-    const values = object.siblings.map(({ value }) => value.length).reduce((a, b) => a + b);
+    const values = object.siblings.map(({ value }) => value.length).reduce((a, b) => a + b, 0);
     let passed = 0;
     for (let at = 0; at < record.length; at++) {
       for (const bit of [1, 128]) {
@@ -54,9 +50,9 @@ Deno.test("object hash: a flipped bit changes the hash, unless the bit is in a v
   }
 });
 
-Deno.test("object hash: all versions of denamo compute the same hash for the same object", () => {
+Deno.test("object hash: all releases with this object format compute the same hash for the same object", () => {
   const hash = objectHash(KEY, encodeObject(objectOf()));
-  assertEquals(hash, { low: 1786084677, high: 889906969 });
+  assertEquals(hash, { low: 3712945780, high: 2700016668 });
 });
 
 Deno.test("object hash: if two keys exchange their objects, the sum of the hashes changes", () => {
@@ -107,7 +103,7 @@ Deno.test("object hash: the hash covers the time at which a value expires, and a
   assertEquals(ignored.length, 4 * 20, "only the bytes of the values are left out");
 });
 
-Deno.test("object hash: all versions of denamo compute the same hash for objects with expiring values", () => {
+Deno.test("object hash: all releases with this format compute the same hash for objects with expiring values", () => {
   let object: StoredObject | null = null;
   for (const [index, value] of [encodeUtf8("v"), new Uint8Array(1_000).fill(1)].entries()) {
     const outcome = createVersion(object, {
@@ -123,5 +119,5 @@ Deno.test("object hash: all versions of denamo compute the same hash for objects
     object = outcome.object;
   }
   // If the hash changed, replicas with different versions of denamo would find a difference in each such key.
-  assertEquals(objectHash(KEY, encodeObject(object!)), { low: 3923242752, high: 4277348394 });
+  assertEquals(objectHash(KEY, encodeObject(object!)), { low: 1563819365, high: 3573162529 });
 });

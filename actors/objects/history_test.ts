@@ -2,7 +2,6 @@ import { crc32c } from "../runtime/crc32c.ts";
 import { assert, assertEquals } from "../runtime/testing/assert.ts";
 import { hasLongHistory, historyOf, isDeleted, withoutHistory, withoutOldHistory } from "./history.ts";
 import { createVersion, type StoredObject } from "./object.ts";
-import { NONE, withWrites } from "./replaced.ts";
 
 /** Write a key `times` times through different nodes. With `sizeBytes` null, the last write is a delete. */
 function writtenBy(times: number, sizeBytes: number | null): StoredObject {
@@ -26,15 +25,15 @@ function writtenBy(times: number, sizeBytes: number | null): StoredObject {
 
 Deno.test("a key's metadata about overwritten writes needs pruning only if it has many entries and is either very long or not tiny compared to the value (simulator seed 6000579)", () => {
   const isLong = (times: number, sizeBytes: number | null) => hasLongHistory(writtenBy(times, sizeBytes));
-  // Each write but the last leaves a clock entry of 24 bytes and a replaced request of 15.
-  assertEquals([isLong(8, 10), isLong(9, 10)], [false, true]);
-  assertEquals([isLong(9, 8 * 8 * 39), isLong(9, 8 * 8 * 39 + 1)], [true, false]);
+  // Each write but the last leaves a clock entry of 24 bytes.
+  assertEquals([isLong(16, 10), isLong(17, 10)], [false, true]);
+  assertEquals([isLong(17, 8 * 16 * 24), isLong(17, 8 * 16 * 24 + 1)], [true, false]);
   assertEquals(
     [isLong(128, 1_000_000), isLong(129, 1_000_000)],
     [false, true],
     "a clock must not grow too large",
   );
-  assertEquals(isLong(9, null), false, "a tombstone is collected as a whole");
+  assertEquals(isLong(17, null), false, "a tombstone is collected as a whole");
 });
 
 Deno.test("an object's version vector needs no pruning if its many entries all belong to current siblings", () => {
@@ -53,42 +52,29 @@ Deno.test("an object's version vector needs no pruning if its many entries all b
 Deno.test("metadata pruning: withoutHistory() keeps an object's siblings, and removes all metadata about overwritten writes", () => {
   const object = writtenBy(3, 10);
   const last = { actor: "3".padStart(32, "0"), counter: 1 };
-  assertEquals(withoutHistory(object), {
-    clock: [last],
-    siblings: object.siblings,
-    replaced: new Uint8Array(0),
-  });
+  assertEquals(withoutHistory(object), { clock: [last], siblings: object.siblings });
   const deleted = writtenBy(3, null);
   assertEquals([isDeleted(object), isDeleted(deleted), withoutHistory(deleted)], [false, true, null]);
 });
 
 const id = (n: number) => `${n}`.padStart(32, "0");
 
-Deno.test("metadata pruning: version vector entries and request ids from an earlier snapshot of the object are removed, and those added since stay", () => {
+Deno.test("metadata pruning: entries from an earlier snapshot of the clock are removed, and newer ones stay", () => {
   const old = historyOf(writtenBy(3, 10));
   const object = writtenBy(5, 10);
   const left = withoutOldHistory(object, old);
   assertEquals(left, {
     clock: [3, 4, 5].map((n) => ({ actor: id(n), counter: 1 })),
     siblings: object.siblings,
-    replaced: withWrites(NONE, [3, 4].map((n) => ({ requestId: id(n), wallMs: n }))),
   });
   assert(withoutOldHistory(left, old) === left);
-  assertEquals(withoutOldHistory(object, { ...old, clock: [] }), { ...left, clock: object.clock });
-  assertEquals(withoutOldHistory(object, { ...old, replaced: NONE }), { ...left, replaced: object.replaced });
+  assert(withoutOldHistory(object, { clock: [] }) === object);
 });
 
 Deno.test("metadata pruning: an old version vector entry stays if its actor has written again, or if a sibling still needs the entry", () => {
   const object = writtenBy(3, 10);
   const [first, ...others] = object.clock;
   const raised = { ...object, clock: [{ ...first!, counter: 2 }, ...others] };
-  const { clock } = withoutOldHistory(raised, { clock: object.clock, replaced: NONE });
+  const { clock } = withoutOldHistory(raised, { clock: object.clock });
   assertEquals(clock, [{ actor: id(1), counter: 2 }, { actor: id(3), counter: 1 }]);
-});
-
-Deno.test("metadata pruning: only the given ids of overwritten writes are removed; all other ids stay, even older ones", () => {
-  const listOf = (...times: number[]) =>
-    withWrites(NONE, times.map((n) => ({ requestId: id(n), wallMs: n })));
-  const object = { ...writtenBy(1, 10), replaced: listOf(1, 2, 3, 4) };
-  assertEquals(withoutOldHistory(object, { clock: [], replaced: listOf(2, 4) }).replaced, listOf(1, 3));
 });

@@ -2,14 +2,13 @@ import fc from "fast-check";
 import { encodeUtf8, equalBytes } from "../runtime/bytes.ts";
 import { crc32c } from "../runtime/crc32c.ts";
 import { assert, assertEquals } from "../runtime/testing/assert.ts";
-import { counterOf } from "./version_vector.ts";
+import { counterOf, withDot } from "./version_vector.ts";
 import { decodeObject, encodeObject } from "./codec.ts";
 import { LONG } from "./history.ts";
-import { CLOCK_AT, CLOCK_ENTRY_BYTES, FLAGS_AT, SIBLING_BYTES } from "./layout.ts";
+import { FLAGS_AT, SIBLING_BYTES } from "./layout.ts";
 import { merge } from "./merge.ts";
 import { createVersion, type StoredObject, verifyValues } from "./object.ts";
 import { counterIn, isSimple, replaces } from "./simple.ts";
-import { NONE, withWrites } from "./replaced.ts";
 
 const ACTORS = ["a1", "b2", "c3"].map((byte) => byte.repeat(16));
 
@@ -34,7 +33,8 @@ const histories = fc.array(
       context: other?.clock ?? [],
       value,
       crc32c: value === null ? 0 : crc32c(value),
-      requestId: `${is === "retry" ? n - 1 : n}`.padStart(32, "0"),
+      requestId: `${is === "retry" ? Math.max(0, n - 1 - actor) : n}`.padStart(32, "0"),
+      attempt: is === "retry" ? n + 1 : 0,
       wallMs: 1e12 + n % 3,
       expiresMs: is === "expiring" ? 5 : undefined,
       dot: { actor: ACTORS[actor]!, counter: n + 1 },
@@ -48,9 +48,9 @@ Deno.test("isSimple() is true only for an object with a single value that does n
   let simple = 0;
   fc.assert(fc.property(histories, (objects) => {
     for (const object of objects) {
-      const { clock, siblings: [first, ...others], replaced } = object;
-      const isPlain = !first!.tombstone && first!.expiresMs === undefined && first!.also === undefined;
-      const expected = others.length === 0 && isPlain && clock.length + replaced.length / 15 < LONG;
+      const { clock, siblings: [first, ...others] } = object;
+      const isPlain = first !== undefined && !first.tombstone && first.expiresMs === undefined;
+      const expected = others.length === 0 && isPlain && clock.length < LONG;
       const record = encodeObject(object);
       assertEquals(isSimple(record), expected);
       for (const actor of ACTORS) assertEquals(counterIn(record, actor), counterOf(clock, actor));
@@ -71,6 +71,7 @@ Deno.test("if replaces(newer, older) is true, merging the two objects gives exac
           if (!replaces(newer, older)) return;
           replaced++;
           const merged = encodeObject(merge(objects[j]!, objects[i]!));
+          assert(equalBytes(encodeObject(merge(objects[i]!, objects[j]!)), newer));
           assert(equalBytes(merged, newer) && !equalBytes(older, newer));
         });
       });
@@ -114,14 +115,12 @@ function write(local: StoredObject | null, counter: number): StoredObject {
   return outcome.object;
 }
 
-Deno.test("replaces(newer, older) is false if the older object lists an overwritten write that the newer object does not list", () => {
-  const older = write(write(null, 1), 2);
-  const newer = encodeObject(write(older, 3));
-  const replaced = withWrites(NONE, [{ requestId: "ee".repeat(16), wallMs: 1 }]);
-  assertEquals([older, { ...older, replaced }].map((one) => replaces(newer, encodeObject(one))), [
-    true,
-    false,
-  ]);
+Deno.test("replaces(newer, older) is false if a retry marker of the older object abandons the newer value", () => {
+  const older = write(null, 1);
+  const newer = write(older, 2);
+  const marker = { actor: newer.siblings[0]!.requestId, counter: 256 };
+  const marked = { ...older, clock: withDot(older.clock, marker) };
+  assertEquals([older, marked].map((one) => replaces(encodeObject(newer), encodeObject(one))), [true, false]);
 });
 
 Deno.test("replaces(newer, older) is false if the older object has a damaged format version, count, flag or length", () => {
@@ -132,7 +131,6 @@ Deno.test("replaces(newer, older) is false if the older object has a damaged for
   const fields = {
     version: 0,
     clockCount: 1,
-    replacedCount: CLOCK_AT + CLOCK_ENTRY_BYTES,
     siblingCount: siblingAt - 1,
     flags: siblingAt + FLAGS_AT,
   };

@@ -97,10 +97,14 @@ class World {
   readonly #events = new Map<string, Event>();
   /** Maps the request id of each version to the events that this version includes. */
   readonly #versions = new Map<string, Known>();
+  /** Maps the request id of each version to its value, and to the time of the last set or change that it knows. */
+  readonly #bases = new Map<string, { readonly base: ValueEvent | undefined; readonly changed: number }>();
   #context: { readonly seen: Seen; readonly known: Known } = {
     seen: { clock: EMPTY_CLOCK },
     known: new Set(),
   };
+  /** Events that only an outlived tombstone included. They count again only if another version brings them back. */
+  readonly #ignored = new Set<string>();
   readonly #expiryChanges = new Set<string>();
   #agreed: StoredObject | null = null;
   #count = 0;
@@ -192,14 +196,19 @@ class World {
    * The events that a replica knows. If the value has expired, but another version got increments after the expiry,
    * one more event sets the counter to 0. It resets only the increments that the expired versions include.
    */
-  #withRestart({ known, object }: Replica): Known {
+  #withRestart(replica: Replica): Known {
+    const { object } = replica;
+    const known = this.#withoutOutlived(replica.known, object?.siblings ?? []);
     const base = this.#base(known);
     if (object === null || base === undefined || base.expires > this.now) return known;
     const expiredMs = 1000 * base.expires;
     const isLater = ({ tally, tombstone, wallMs, expiresMs = Infinity }: Sibling) =>
       tally !== undefined && !tombstone && wallMs > expiredMs && expiresMs > wallMs;
     const eventsOf = (siblings: readonly Sibling[]): Known =>
-      new Set(siblings.flatMap(({ requestId }) => [...this.#versions.get(requestId)!]));
+      this.#withoutOutlived(
+        new Set(siblings.flatMap(({ requestId }) => [...this.#versions.get(requestId)!])),
+        siblings,
+      );
     const later = eventsOf(object.siblings.filter(isLater));
     const sees = this.#adds(eventsOf(object.siblings.filter((one) => !isLater(one))));
     const expires = this.#base(later)?.expires ?? Infinity;
@@ -208,6 +217,33 @@ class World {
     this.#events.set(id, { kind: "value", value: "0", age: base.age, changed, expires, sees });
     const restarted = known.union(new Set([id]));
     return later.size > 0 && this.#open(restarted).length > 0 ? restarted : known;
+  }
+
+  /**
+   * Of concurrent changes of one value's expiry time, the latest expiry time counts. So a value event no longer counts
+   * if another sibling outlives its version. The resets of such an event stay, unless it is the expirer's delete.
+   */
+  #withoutOutlived(known: Known, siblings: readonly Sibling[]): Known {
+    if (siblings.length === 0) return known;
+    const outlives = (a: Sibling, b: Sibling) => {
+      const [mine, theirs] = [this.#bases.get(a.requestId)!, this.#bases.get(b.requestId)!];
+      const isUnseen = mine.changed === a.wallMs || mine.changed > theirs.changed;
+      return !a.tombstone && a.ageMs === ageOf(b) && (a.expiresMs ?? Infinity) > (b.expiresMs ?? Infinity) &&
+        isUnseen;
+    };
+    const staying = siblings.filter((one) => !siblings.some((by) => outlives(by, one)));
+    const bases = staying.map(({ requestId }) => this.#bases.get(requestId)!.base);
+    const deletes = siblings.filter((one) => one.tombstone && !staying.includes(one));
+    const others = siblings.filter((one) => !deletes.includes(one));
+    const included = new Set(others.flatMap(({ requestId }) => [...this.#versions.get(requestId)!]));
+    if (deletes.length > 0) { for (const id of known.difference(included)) this.#ignored.add(id); }
+    const counting = [...known].filter((id) => !this.#ignored.has(id) || included.has(id));
+    return new Set(counting.map((id) => {
+      const event = this.#events.get(id)!;
+      if (event.kind === "add" || event.age < 0 || bases.includes(event)) return id;
+      this.#events.set(`${id} outlived`, { ...event, age: -1 }); // older than every value, so only its resets count
+      return `${id} outlived`;
+    }));
   }
 
   #base(known: Known): ValueEvent | undefined {
@@ -249,7 +285,7 @@ class World {
       dot: { actor: replica.actor, counter: ++replica.counter },
       ...write,
     });
-    if (!outcome.ok || !outcome.applied) return null;
+    if (!outcome.ok) return null;
     replica.object = outcome.object;
     const { wallMs } = outcome.object.siblings.find((sibling) => sibling.requestId === requestId)!;
     return { id: requestId, wallMs };
@@ -259,6 +295,8 @@ class World {
     this.#events.set(id, event);
     replica.known = replica.known.union(new Set([id]));
     this.#versions.set(id, replica.known);
+    const base = event.kind === "value" ? event : this.#base(replica.known);
+    this.#bases.set(id, { base, changed: base?.changed ?? 0 });
   }
 
   #add(replica: Replica, amount: number): void {
@@ -272,7 +310,13 @@ class World {
     if (isExpired) {
       const { age } = base;
       const sees = this.#adds(replica.known);
-      const reset = { age, changed: created.wallMs, value: "0", expires: Infinity, sees };
+      const reset = {
+        age,
+        changed: Math.max(created.wallMs, 1000 * base.expires + 1),
+        value: "0",
+        expires: Infinity,
+        sees,
+      };
       this.#learn(replica, `${created.id} reset`, { kind: "value", ...reset });
     }
     this.#learn(replica, created.id, { kind: "add", amount });
@@ -303,11 +347,12 @@ class World {
   #expire(replica: Replica, expires: number): void {
     const { object } = replica;
     if (object === null || !object.siblings.some(hasTally)) return;
-    const [known, shown] = [this.#withRestart(replica), this.expected(replica)];
+    const known = this.#withRestart(replica);
     const base = this.#base(known);
+    // The sender changes only a counter that it has found. The counter may have expired since, and then lives on.
+    if (base?.value === null && this.#open(known).length === 0) return;
     const created = this.#createVersion(replica, { value: encodeUtf8("ignored"), ageMs: 1 }, expires);
-    assertEquals(created === null, shown === null, "only an existing counter can expire");
-    if (created === null) return;
+    assert(created !== null);
     replica.known = known;
     const [value, age] = [base?.value ?? "0", base?.age ?? 0]; // a deleted value is written again, as 0
     const changed = created.wallMs;
@@ -317,21 +362,25 @@ class World {
 
   /** Delete an expired counter, as the expirer does. */
   #removeExpired(replica: Replica): void {
-    const { object, known } = replica;
+    const { object } = replica;
     const { tombstone, expiresMs = Infinity } = object === null ? {} : counted(object.siblings, Infinity);
     if (object === null || tombstone || expiresMs > 1000 * this.now) return;
     const age = Math.max(...object.siblings.map(ageOf));
     const expires = expiresMs / 1000;
+    const known = replica.known = this.#withoutOutlived(replica.known, object.siblings);
+    const changed = this.#base(known)?.changed ?? 0;
     const created = this.#createVersion(replica, { context: object.clock, ageMs: age }, expires);
     const times = { age, changed: expiresMs, expires };
     this.#learn(replica, created!.id, { kind: "value", value: null, ...times, sees: this.#adds(known) });
+    this.#bases.set(created!.id, { ...this.#bases.get(created!.id)!, changed });
   }
 
   #read(from: readonly Replica[]): void {
     const objects = from.flatMap(({ object }) => object ?? []);
     if (objects.length === 0) return;
-    const seen = seenIn(objects.reduce((a, b) => this.#core.merge(a, b)));
-    this.#context = { seen, known: from.reduce<Known>((all, { known }) => all.union(known), new Set()) };
+    const merged = objects.reduce((a, b) => this.#core.merge(a, b));
+    const known = from.reduce<Known>((all, { known }) => all.union(known), new Set());
+    this.#context = { seen: seenIn(merged), known: this.#withoutOutlived(known, merged.siblings) };
   }
 
   /** Collect the old data of a replica, if it still holds the object on which all have agreed. */
@@ -340,6 +389,7 @@ class World {
     const agreed = this.#agreed;
     if (!object || !agreed || !equalBytes(encodeObject(object), encodeObject(agreed))) return;
     replica.object = this.#core.withoutHistory(object);
+    if (replica.object === null) replica.known = new Set();
   }
 }
 
@@ -372,7 +422,7 @@ function found(core: Partial<Core>): boolean {
 function changing(change: (tally: Tally, write: Write) => Tally | null): Core["createVersion"] {
   return (local, write) => {
     const outcome = createVersion(local, write);
-    if (!outcome.ok || !outcome.applied) return outcome;
+    if (!outcome.ok) return outcome;
     const siblings = outcome.object.siblings.map((sibling) => {
       if (sibling.requestId !== write.requestId || sibling.tally === undefined) return sibling;
       const { tally: old, ...rest } = sibling;

@@ -1,13 +1,14 @@
 /**
- * Tests the expirer alone. The test plays the store, which reports expired keys, and the coordinator, which records
- * the deletes.
+ * Tests the expirer alone. The test plays the store, which reports expired keys, and the coordinator, which answers
+ * the reads and records the deletes.
  *
  * @module
  */
 
 import { encodeContext } from "../objects/context.ts";
+import type { Clock } from "../objects/version_vector.ts";
 import type { ExpiryStep } from "../replica_store/expiry.ts";
-import type { CoordinatorProtocol } from "../coordinator/coordinator_protocol.ts";
+import type { CoordinatorProtocol, GetOutcome, OriginProtocol } from "../coordinator/coordinator_protocol.ts";
 import type { Ring } from "../ring_manager/ring.ts";
 import { decodeUtf8, encodeUtf8 } from "../runtime/bytes.ts";
 import type { ActorSpec } from "../runtime/mod.ts";
@@ -20,6 +21,7 @@ const CLUSTER = "ef".repeat(16);
 const CLOCK = [{ actor: NODE, counter: 3 }];
 const LOOK_MS = 1_000;
 
+type Get = CoordinatorProtocol["get"][0];
 type Put = CoordinatorProtocol["put"][0];
 type Store = { expired: [{ nowMs: number }, ExpiryStep | null] };
 
@@ -28,13 +30,27 @@ const stepOf = (...keys: string[]): ExpiryStep => ({
   readBytes: 10 * (1 + keys.length),
 });
 
+/** The answer to a read that finds these versions, and no value that is still alive. */
+const expired = (key: Uint8Array, clock: Clock = CLOCK) =>
+  ({ ok: true, values: [], context: encodeContext({ clock }, key, CLUSTER) }) as const;
+
+interface World {
+  wallMs: number | null;
+  isPaid: boolean;
+  n: number;
+  members: number;
+  /** The coordinator's answer to a read; null if it gives none. */
+  read: (key: Uint8Array) => GetOutcome | null;
+}
+
 /** Starts an expirer. Its store answers with `steps`, one after the other, and then that nothing has expired. */
 async function begin(
   steps: ExpiryStep[],
-  given: { wallMs?: number | null; isPaid?: boolean } = {},
+  given: Partial<World> = {},
 ) {
-  const world = { wallMs: 7 as number | null, isPaid: true, ...given };
+  const world: World = { wallMs: 7, isPaid: true, n: 3, members: 5, read: expired, ...given };
   const done: string[] = [];
+  const gets: Get[] = [];
   const puts: Put[] = [];
   const store: ActorSpec<Store> = {
     name: "replica_store",
@@ -45,9 +61,16 @@ async function begin(
       },
     }),
   };
-  const coordinator: ActorSpec<{ put: [Put, void] }> = {
+  const coordinator: ActorSpec<{ get: [Get, void]; put: [Put, void] }> = {
     name: "coordinator",
-    start: () => ({
+    start: (context) => ({
+      get(get) {
+        gets.push(get);
+        const outcome = world.read(get.key);
+        if (outcome !== null) {
+          context.ref<OriginProtocol>("expirer").tell("answer", { ticket: get.ticket, outcome });
+        }
+      },
       put(put) {
         puts.push(put);
         done.push(`delete ${decodeUtf8(put.key)}`);
@@ -61,7 +84,7 @@ async function begin(
     },
   };
   const actor = expirer({
-    ring: () => ({ clusterId: CLUSTER }) as Ring,
+    ring: () => ({ clusterId: CLUSTER, n: world.n, members: { length: world.members } }) as Ring,
     wallMs: () => world.wallMs,
     budget,
     core: EXPIRER_CORE,
@@ -69,6 +92,7 @@ async function begin(
   const { system, clock, lines } = await stage(oneForOne(store, coordinator, actor), NODE);
   return {
     world,
+    gets,
     puts,
     system,
     lines,
@@ -100,7 +124,7 @@ Deno.test("expirer: it deletes only the versions that have expired, and no newer
   const [a, b] = puts as [Put, Put];
   assertEquals([a.value, a.w, a.forwarded], [null, 0, false]);
   assertEquals(a.context, encodeContext({ clock: CLOCK }, encodeUtf8("a"), CLUSTER));
-  assertEquals([a.ticket, b.ticket], [0, 1]);
+  assertEquals([a.ageMs, a.expiresMs, a.sloppy, a.ticket === b.ticket], [5, 6, false, false]);
   assertEquals([a.requestId.length, a.requestId === b.requestId, a.deadline > now()], [32, false, true]);
   await system.stop();
 });
@@ -118,3 +142,32 @@ Deno.test("expirer: it deletes nothing before the budget for background work all
   assertEquals([await look(), await look()], [["look at 7", "pay 20"], []]);
   await system.stop();
 });
+
+Deno.test("expirer: before it deletes a key, it reads a majority of the owners, and no stand-ins", async () => {
+  for (const [n, members, r] of [[3, 5, 2], [4, 5, 3], [5, 5, 3], [3, 2, 2], [3, 1, 1]] as const) {
+    const { look, gets, system } = await begin([stepOf("a")], { n, members });
+    await look();
+    assertEquals(gets.map((get) => [decodeUtf8(get.key), get.r, get.sloppy]), [["a", r, false]]);
+    await system.stop();
+  }
+});
+
+const OTHER = { actor: "cd".repeat(16), counter: 1 };
+const UNCONFIRMED: Record<string, World["read"]> = {
+  "has a version that this node lacks": (key) => expired(key, [...CLOCK, OTHER]),
+  "lacks a version that this node has": (key) => expired(key, [{ actor: NODE, counter: 2 }]),
+  "still shows the value": (key) => ({ ...expired(key), values: [{ value: key, crc32c: 0, writtenMs: 5 }] }),
+  "fails": () => ({ ok: false, code: "quorum-unmet", message: "", definite: true }),
+  "gets no answer": () => null,
+};
+
+for (const [what, read] of Object.entries(UNCONFIRMED)) {
+  Deno.test(`expirer: if the read of a key ${what}, it keeps that key and goes on with the others`, async () => {
+    const { look, puts, system } = await begin([stepOf("a", "b"), stepOf("c")], {
+      read: (key) => decodeUtf8(key) === "a" ? read(key) : expired(key),
+    });
+    for (let second = 0; second < 20; second++) await look();
+    assertEquals(puts.map(({ key }) => decodeUtf8(key)), ["b", "c"]);
+    await system.stop();
+  });
+}

@@ -154,7 +154,7 @@ Deno.test("tombstone remover: it prunes the metadata of an often overwritten key
   assert(hash && none === null);
   assertEquals(await remover.remove({ ...HERE, keys: [{ key: a, hash }] }), { removed: 1 });
   const left = decodeObject(engine.get(0, a) as EncodedObject);
-  assertEquals([left.siblings, left.clock.length, left.replaced.length], [long.siblings, 1, 0]);
+  assertEquals([left.siblings, left.clock.length], [long.siblings, 1]);
   assertEquals([told, remover.list(9), histories.collected], [["changed a"], [], 1]);
   assertEquals(await remover.remove({ ...HERE, keys: [{ key: a, hash }] }), { removed: 0 });
 });
@@ -194,8 +194,8 @@ Deno.test("tombstone remover: if a key is written after its owners agreed to pru
 });
 
 Deno.test("tombstone remover: a reply about many keys has the hash of every key, but omits the version metadata of some to limit its size", async () => {
-  const { remover } = await open({ a: encodeObject(overwritten(65)) });
+  const { remover } = await open({ a: encodeObject(overwritten(129)) });
   const { hashes, histories } = await remover.hashes(HERE, Array(300).fill(encodeUtf8("a")), true);
-  // Each history has 64 clock entries and 64 replaced writes.
+  // Each history has 128 clock entries.
   assertEquals([hashes.includes(null), histories!.indexOf(null)], [false, 32_768 / 128]);
 });

@@ -79,13 +79,13 @@ Deno.test("replica store: if a write arrives twice, neither request is acknowled
   await store.stop();
 });
 
-Deno.test("replica store: after the deadline, a read gets no answer and a write creates no version", async () => {
+Deno.test("replica store: a late read gets no answer, and a late write creates no version", async () => {
   const store = await storeStage();
   await store.read(store.now(), 1);
   await store.createVersion(store.now(), 2);
   await store.read(store.now() + 1, 3);
   await store.createVersion(store.now() + 1, 4);
-  assertEquals(store.heard, ["2 created unavailable", "3 read ok", "4 created ok", "4 wrote ok"]);
+  assertEquals(store.heard, ["2 created late", "3 read ok", "4 created ok", "4 wrote ok"]);
   await store.stop();
 });
 
@@ -95,7 +95,7 @@ Deno.test("replica store: if a write is already stored and its retry hits a full
   await stage.write(objectOf("v", REQUEST), 1);
   stage.fail(full, () => Promise.reject(full));
   await stage.createVersion(stage.now() + 1, 2);
-  assertEquals(stage.heard, ["1 wrote ok", "2 created unavailable, in doubt"]);
+  assertEquals(stage.heard, ["1 wrote ok", "2 created superseded, in doubt"]);
   await stage.stop();
   const other = await storeStage();
   other.fail(full, () => Promise.reject(full));

@@ -22,7 +22,7 @@ Deno.test("version creator: a replica must first fetch the writes that it lacks 
   const createVersion = async (context: Uint8Array, caughtUp = false) => {
     const value = encodeUtf8(`${++ticket}`);
     const write = { value, crc32c: crc32c(value), context, requestId: ticket.toString(16).padStart(32, "0") };
-    const place = { key: KEY, partition: 0, epoch: 1, deadline: stage.now() + 1, ticket };
+    const place = { key: KEY, partition: 0, epoch: 1, attempt: 0, createBy: stage.now() + 1, ticket };
     stage.store.tell("createVersion", { ...place, ...write, caughtUp });
     await settled();
     return stage.heard.find((line) => line.startsWith(`${ticket} created`));
@@ -46,16 +46,19 @@ const NOW_MS = 10;
 
 /**
  * Create a version in a store that holds `local`. Returns the answer, the calls to the store, and what was written.
+ * The store has created `issued` versions before.
  */
 async function createAt(
   local: EncodedObject | null,
   write: Partial<VersionRequest> = {},
   more: Partial<CreatorOptions> & { readonly refusal?: WriteRefusal } = {},
+  issued = 0,
 ): Promise<{ answer: VersionAnswer; told: string[]; written: StoredObject[] }> {
   const told: string[] = [];
   const written: StoredObject[] = [];
   const answers: VersionAnswer[] = [];
   const dots = new Dots(() => "ab".repeat(16));
+  dots.issued = issued;
   const creator = new VersionCreator({
     core: { createVersion: createObject, decodeSeen },
     store: {
@@ -86,7 +89,7 @@ async function createAt(
       return null;
     },
   };
-  const placed = { key: KEY, partition: 0, epoch: 1, ticket: 1, deadline: NOW_MS + 1 };
+  const placed = { key: KEY, partition: 0, epoch: 1, ticket: 1, attempt: 0, createBy: NOW_MS + 1 };
   const body = {
     value: VALUE,
     crc32c: crc32c(VALUE),
@@ -107,7 +110,7 @@ Deno.test("version creator: every refusal of a write has its error code, and not
     more?: Parameters<typeof createAt>[2],
     told?: string[],
   ][] = [
-    ["unavailable", { deadline: NOW_MS }],
+    ["late", { createBy: NOW_MS }],
     ["wrong-epoch", {}, { isMisplaced: () => true }],
     ["unavailable", {}, { refusing: () => "it is no member" }],
     ["ring-changing", {}, { isFenced: () => true }],
@@ -138,21 +141,66 @@ Deno.test("version creator: a new version becomes a sibling of the values that t
   assertEquals((await createAt(null)).told, ["stored", "first"]);
 });
 
-Deno.test("version creator: a write that is already stored is acknowledged, and creates no new version", async () => {
-  const requestId = "01".repeat(16);
-  const held = objectOf("held", requestId);
-  const { answer: again, told, written } = await createAt(held, { requestId });
-  assertEquals([again.ok, told, written], [true, ["stored"], [decodeObject(held)]]);
-  const { answer } = await createAt(held, { requestId }, { refusal: "overloaded" });
-  assertEquals(answer.ok || answer.definite, false, "it may be on the disk");
+Deno.test("version creator: from the end of its lease on, a write is definitely refused", async () => {
+  const outcomeOf = async (createBy: number) => {
+    const { answer, written } = await createAt(objectOf("held"), { createBy, replace: true });
+    return [answer.ok || [answer.code, answer.definite], written.length];
+  };
+  assertEquals(await outcomeOf(NOW_MS + 0.5), [true, 1]);
+  for (const createBy of [NOW_MS, NOW_MS - 1, -Infinity]) {
+    assertEquals(await outcomeOf(createBy), [["late", true], 0]);
+  }
 });
 
-Deno.test("version creator: a retried overwrite returns a context that does not cover later writes", async () => {
+Deno.test("version creator: a stored attempt is refused, but the write may have taken effect", async () => {
+  const requestId = "01".repeat(16);
+  const { answer, written } = await createAt(objectOf("held", requestId), { requestId });
+  assertEquals([answer.ok || [answer.code, answer.definite], written], [["superseded", false], []]);
+});
+
+Deno.test("version creator: a re-sent write replaces its first attempt, and no other sibling", async () => {
   const requestId = "01".repeat(16);
   const { written: [both] } = await createAt(objectOf("held", requestId));
-  const { answer } = await createAt(encodeObject(both!), { requestId, replace: true });
+  const { answer, written: [object] } = await createAt(
+    encodeObject(both!),
+    { requestId, attempt: 256 },
+    {},
+    1,
+  );
   assert(answer.ok);
-  assertEquals(answer.seen, { clock: [], own: DOT });
+  const marker = { actor: requestId, counter: 256 };
+  assertEquals(answer.seen, { clock: [], own: marker });
+  assertEquals(object!.siblings.map(({ dot }) => dot), [marker, { actor: "ab".repeat(16), counter: 1 }]);
+});
+
+Deno.test("version creator: under last-write-wins, expiry and PERSIST replace no unseen write", async () => {
+  const keepsHeld = async (write: Partial<VersionRequest>) => {
+    const { written: [object] } = await createAt(objectOf("held"), write, { conflicts: "last-write-wins" });
+    return object!.siblings.some(({ dot }) => dot.actor === DOT.actor);
+  };
+  const deletes = { value: null, crc32c: 0 };
+  assertEquals(await keepsHeld({ ...deletes, ageMs: 0, expiresMs: 5 }), true, "the expirer's delete");
+  assertEquals(await keepsHeld({ ageMs: 0 }), true, "PERSIST");
+  assertEquals([await keepsHeld(deletes), await keepsHeld({})], [false, false], "a client's delete and put");
+});
+
+Deno.test("version creator: a stale copy of a counter that can expire takes no increment", async () => {
+  const one = encodeUtf8("1");
+  const increment = { value: one, crc32c: crc32c(one), adds: true, caughtUp: true };
+  const { written: [counter] } = await createAt(null, {
+    ...increment,
+    adds: false,
+    requestId: "01".repeat(16),
+    expiresMs: 5,
+  });
+  const outcomeOf = async (context: Uint8Array | null) => {
+    const { answer } = await createAt(encodeObject(counter!), { ...increment, context }, {}, 1);
+    return answer.ok || answer.code;
+  };
+  assertEquals([await outcomeOf(null), await outcomeOf(encodeContext({ clock: [DOT] }, KEY, CLUSTER))], [
+    true,
+    "unavailable",
+  ]);
 });
 
 Deno.test("version creator: expiry times use the common clock of the members, and tombstones never expire", async () => {

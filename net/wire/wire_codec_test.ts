@@ -1,12 +1,13 @@
 import fc from "fast-check";
 import type { ReadAnswer, WriteAnswer } from "../../actors/replica_store/key_requests.ts";
-import { concatBytes, decodeUtf8 } from "../../actors/runtime/bytes.ts";
+import { concatBytes } from "../../actors/runtime/bytes.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import { assert, assertEquals, assertThrows } from "../../actors/runtime/testing/assert.ts";
 import { MESSAGES, RESERVED } from "../testing/messages.ts";
 import { type Frame, WireError } from "./frame.ts";
 import { FrameReader } from "./frame_reader.ts";
 import { FrameWriter } from "./frame_writer.ts";
+import { DiallingEnd, ListeningEnd } from "./sent_at.ts";
 import { ADMIN, ADMIN_REPLY, CONTROL, CONTROL_REPLY } from "./messages/control.ts";
 import { ABOUT, HELLO, PING, PONG, REFUSAL_CODES, REFUSED, WELCOME } from "./messages/handshake_messages.ts";
 import { PROTOCOL_VERSION } from "../../actors/runtime/protocol_version.ts";
@@ -19,10 +20,9 @@ import { FAILURE_CODES } from "../../actors/coordinator/coordinator_protocol.ts"
 function bytesOf<T>(
   message: Message<T>,
   body: T,
-  minor: number = PROTOCOL_VERSION.minor,
 ): Uint8Array<ArrayBuffer> {
   const writer = new FrameWriter(LIMITS.frameBytes);
-  writer.minor = minor;
+  writer.minor = PROTOCOL_VERSION.minor;
   assert(writeMessage(writer, message, { number: 1 }, body));
   return concatBytes(...writer.take());
 }
@@ -130,7 +130,7 @@ const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
         ...{ w: u8, requestId: hex(16), forwarded: fc.boolean() },
       }),
       standIns,
-      fc.constantFrom({}, { asStandIn: true }, { replace: true, expiresMs: 7 }, { again: true, ttlMs: 9 }, {
+      fc.constantFrom({}, { asStandIn: true }, { replace: true, expiresMs: 7 }, { attempt: 256, ttlMs: 9 }, {
         adds: true,
       }, {
         contentType: "text/html",
@@ -151,7 +151,12 @@ const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
       context: blob(),
     }),
   ],
-  [DONE, fc.record({ ok: fc.constant(true), context: blob() })],
+  [
+    DONE,
+    fc.record({ ok: fc.constant(true), context: blob(), sloppy: fc.constant(true) }, {
+      requiredKeys: ["ok", "context"],
+    }),
+  ],
   [
     FAILED,
     fc.tuple(
@@ -160,7 +165,8 @@ const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
         ...{ definite: fc.boolean(), message: words },
       }),
       fc.option(fc.record({ answered: u8, needed: u8 }), { nil: {} }),
-    ).map(([failure, counts]) => ({ ...failure, ...counts })),
+      fc.constantFrom({}, { isLate: true }),
+    ).map(([failure, counts, late]) => ({ ...failure, ...counts, ...late })),
   ],
   [
     READ,
@@ -212,10 +218,29 @@ Deno.test("every message type keeps its number in the wire protocol, and no numb
   assertEquals(SAMPLES.map(([message]) => message.number), MESSAGES.map(({ number }) => number));
 });
 
-Deno.test("a node describes its cluster without zones to a client that speaks protocol 3.0", () => {
-  const members = [{ address: "a:1", zone: "east" }, { address: "b:22", zone: "west" }];
-  const bytes = bytesOf(ABOUT, { clusterId: null, refusing: "no", members }, 0);
-  assertEquals(decodeUtf8(bytes.subarray(26)), "\0\x02\0\x03a:1\0\x04b:22no");
+Deno.test("put: the lease arrives as a time on the node's clock, and has ended if that clock is unknown", () => {
+  const none = new Uint8Array(0);
+  const put = {
+    key: none,
+    value: null,
+    crc32c: 0,
+    context: null,
+    w: 0,
+    requestId: "00".repeat(16),
+    forwarded: false,
+  };
+  const client = new DiallingEnd();
+  const leaseAtNode = () => {
+    const writer = new FrameWriter(LIMITS.frameBytes);
+    writer.stampOf = (localMs) => client.earliestStamp(localMs);
+    assert(writeMessage(writer, PUT, { number: 1 }, { ...put, attempt: 256, createBy: 260 }));
+    const frame = frameOf(concatBytes(...writer.take()));
+    frame.sentAt = 5_000;
+    return readMessage(PUT, frame).createBy;
+  };
+  assertEquals(leaseAtNode(), -Infinity);
+  client.sentAt(new ListeningEnd().stamp(5_000), 100);
+  assertEquals(leaseAtNode(), 5_159, "160 ms later, less the drift");
 });
 
 for (const [message, bodies] of SAMPLES) {

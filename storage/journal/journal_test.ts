@@ -503,23 +503,37 @@ Deno.test("FAULTS 46: a second process cannot open the journal", async () => {
   assertEquals((await reopened(world)).damage, []);
 });
 
-Deno.test("FAULTS 47: a journal of a newer format is refused, and no file is changed", async () => {
+/** Opens a journal with a segment of this format. Checks that it is refused and stays untouched. */
+async function refusalOfFormat(format: number): Promise<EngineError> {
   const { crc32c } = await import("../../actors/runtime/crc32c.ts");
   const world = await written(20, 1, 512);
   const path = "data/store/0000000003.log";
   const bytes = fileOf(world, path).slice();
   for (const at of [0, 32]) {
     const view = new DataView(bytes.buffer, at, 32);
-    view.setUint32(8, 2);
+    view.setUint32(8, format);
     view.setUint32(28, crc32c(bytes.subarray(at, at + 28)));
   }
   replaceFile(world, path, bytes);
   replaceFile(world, "data/store/0000000009.log.tmp", Uint8Array.of(1));
   world.disk.flipBit(FIRST, 100); // damage that opening would repair
   const before = world.disk.checksum();
-  const error = await assertRejects(() => open(world), EngineError, "it was written by a newer release");
-  assertEquals(error.code, "newer");
+  const error = await assertRejects(() => open(world), EngineError);
   assertEquals(world.disk.checksum(), before);
+  return error;
+}
+
+Deno.test("FAULTS 47: a journal of a newer format is refused, and no file is changed", async () => {
+  const { code, message } = await refusalOfFormat(3);
+  assertEquals([code, message.includes("it was written by a newer release")], ["newer", true]);
+});
+
+Deno.test("a journal of format 1 is refused untouched, and the message names export and import", async () => {
+  const { code, message } = await refusalOfFormat(1);
+  assertEquals(code, "older");
+  for (const words of ["an older release", "`denamo export`", "`denamo import`"]) {
+    assert(message.includes(words), message);
+  }
 });
 
 Deno.test("FAULTS 48: if a segment is missing, the journal opens only after an operator has put an empty file in its place", async () => {

@@ -1,3 +1,4 @@
+import { FORMAT_VERSION as JOURNAL_VERSION } from "../journal/format.ts";
 import { DiskError } from "../../actors/runtime/environment.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import {
@@ -824,7 +825,7 @@ Deno.test("FAULTS 47: a table, a log or a manifest of a newer format is refused,
         const bytes = whole.get(path)!.slice(0, 64);
         for (const at of [0, 32]) {
           const view = new DataView(bytes.buffer, at);
-          view.setUint32(8, 2);
+          view.setUint32(8, JOURNAL_VERSION + 1);
           view.setUint32(28, crc32c(bytes.subarray(at, at + 28)));
         }
         disk.open(path, { write: true }).write(bytes, 0);

@@ -528,7 +528,11 @@ function changedHints(change: (bytes: Uint8Array, path: string) => Uint8Array): 
 }
 
 Deno.test("planted bug is caught: opening a store does not verify the checksum of a hint file", async () => {
-  await caught("bit ", () => everyFlippedBit(changedHints(withChecksum), 41));
+  const unverified = changedHints((bytes) => {
+    new DataView(bytes.buffer, bytes.byteOffset).setUint32(8, 1); // another format is refused in any case
+    return withChecksum(bytes);
+  });
+  await caught("bit ", () => everyFlippedBit(unverified, 41));
 });
 
 Deno.test("planted bug is caught: a hint file is accepted for another segment", async () => {

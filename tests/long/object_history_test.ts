@@ -9,7 +9,6 @@ import { EMPTY_CLOCK } from "../../actors/objects/version_vector.ts";
 import { createVersion, type StoredObject } from "../../actors/objects/object.ts";
 import { liveValues } from "../../actors/objects/testing/objects.ts";
 import { includes, merge } from "../../actors/objects/merge.ts";
-import { has, NONE } from "../../actors/objects/replaced.ts";
 import {
   CORE,
   type Core,
@@ -64,8 +63,8 @@ function play(
 }
 
 /** The siblings are exactly the concurrent writes, on every replica, after every step and at the end. */
-function exactSiblings(core: Core) {
-  return fc.property(steps, gossip, (history: Step[], order) => {
+function exactSiblings(core: Core, histories = steps) {
+  return fc.property(histories, gossip, (history: Step[], order) => {
     const world = new World(core);
     const check = () => {
       for (const replica of world.replicas) {
@@ -91,29 +90,6 @@ function nothingReturns(core: Core) {
   });
 }
 
-/**
- * Histories with retries: the replicas become equal. No object shows a request twice, or one that it knows to be
- * replaced. No current write is missing, and a replaced write can only return if it was retried.
- */
-function retriesTakenOnce(core: Core) {
-  return fc.property(stepsWithRetries, gossip, (history: Step[], order) => {
-    const world = new World(core);
-    const check = () => {
-      for (const { object, known } of world.replicas) {
-        const present = requestsOf(object);
-        assertEquals(present.length, new Set(present).size, "a request twice");
-        const isReplaced = (request: string) => object !== null && has(object.replaced, request);
-        assert(!present.some(isReplaced), "a request that is known to be replaced");
-        const current = world.current(known);
-        assert(current.every((request) => present.includes(request)), "a current write is gone");
-        const extra = present.filter((request) => !current.includes(request));
-        assert(extra.every((request) => world.retried.has(request)), "a replaced write is back");
-      }
-    };
-    play(world, history, order, check);
-  });
-}
-
 Deno.test("object: siblings are exactly the concurrent writes, and replicas that exchange objects become equal", () => {
   fc.assert(exactSiblings(CORE), { numRuns: 2000 });
 });
@@ -122,8 +98,8 @@ Deno.test("object: a value that was replaced or deleted never returns", () => {
   fc.assert(nothingReturns(CORE), { numRuns: 1000 });
 });
 
-Deno.test("object: a retried write appears only once", () => {
-  fc.assert(retriesTakenOnce(CORE), { numRuns: 2000 });
+Deno.test("object: of the attempts of a re-sent write, only the latest one stays as a sibling", () => {
+  fc.assert(exactSiblings(CORE, stepsWithRetries), { numRuns: 2000 });
 });
 
 const PLANTED: Record<string, Core> = {
@@ -166,59 +142,35 @@ Deno.test("object: planted bug: a replica forgets tombstones; the test sees a de
   assert(found(nothingReturns({ ...CORE, keep })));
 });
 
-/** Change the request ids of an object, so that it does not recognise retries. */
-function disguise(object: StoredObject, digit: string): StoredObject {
-  const rename = (request: string) => digit + request.slice(1);
-  const siblings = object.siblings.map((sibling) => ({ ...sibling, requestId: rename(sibling.requestId) }));
-  return { ...object, siblings, replaced: NONE };
+/** Changes the first digit of the request ids in an object. They then match no retry marker. */
+function withRequests(object: StoredObject, digit: string): StoredObject {
+  const siblings = object.siblings.map((one) => ({ ...one, requestId: digit + one.requestId.slice(1) }));
+  return { ...object, siblings };
 }
 
-/** Restore the request ids that {@link disguise} has changed. */
-function reveal(object: StoredObject): StoredObject {
-  return { ...disguise(object, "0"), replaced: NONE };
-}
-
-/** If no disk is lost, a retry of a replaced write disappears when all replicas have exchanged their objects. */
-function retriesLeaveNothing(core: Core) {
-  return fc.property(stepsWithRetries, gossip, (history: Step[], order) => {
-    const world = new World(core);
-    for (const step of history) if (step.kind !== "wipe") world.step(step);
-    converge(world, order);
-    for (const { object, known } of world.replicas) assertEquals(requestsOf(object), world.current(known));
-  });
-}
-
-Deno.test("object: an overwritten value that a retry has brought back disappears again once all replicas have synchronised", () => {
-  fc.assert(retriesLeaveNothing(CORE), { numRuns: 2000 });
-});
-
-Deno.test("object: planted bug: a merge forgets which writes were overwritten earlier; the test detects it", () => {
-  /** Keep the list of an object only if one of its siblings survives, as if the list belonged to the sibling. */
-  const merged: Core["merge"] = (a, b) => {
-    const object = merge(a, b);
-    const keeps = (one: StoredObject) =>
-      one.siblings.some(({ dot }) => object.siblings.some((s) => s.dot === dot));
-    const [mine, theirs] = [keeps(a) ? a.replaced : NONE, keeps(b) ? b.replaced : NONE];
-    return { ...object, replaced: merge({ ...a, replaced: mine }, { ...b, replaced: theirs }).replaced };
-  };
-  assert(found(retriesLeaveNothing({ ...CORE, merge: merged })));
-});
-
-Deno.test("object: planted bug: a retried write creates a second version; the test detects it", () => {
-  const forgetful: Core = {
+const PLANTED_IN_RETRIES: Record<string, Core> = {
+  "a re-sent attempt gets no retry marker": {
+    ...CORE,
+    createVersion: (local, write) => createVersion(local, { ...write, attempt: 0 }),
+  },
+  "a re-sent attempt does not replace the first attempt at its replica": {
     ...CORE,
     createVersion: (local, write) => {
-      const outcome = createVersion(local && disguise(local, "f"), write);
-      return outcome.ok ? { ...outcome, object: reveal(outcome.object) } : outcome;
+      const outcome = createVersion(local && withRequests(local, "f"), write);
+      return outcome.ok ? { ...outcome, object: withRequests(outcome.object, "0") } : outcome;
     },
-  };
-  assert(found(retriesTakenOnce(forgetful)));
-});
+  },
+  "a merge keeps the first attempt of a re-sent write": {
+    ...CORE,
+    merge: (a, b) => withRequests(merge(withRequests(a, "f"), withRequests(b, "f")), "0"),
+  },
+};
 
-Deno.test("object: planted bug: a merge keeps both copies of a retried write; the test detects it", () => {
-  const plain: Core = { ...CORE, merge: (a, b) => reveal(merge(disguise(a, "e"), disguise(b, "f"))) };
-  assert(found(retriesTakenOnce(plain)));
-});
+for (const [bug, core] of Object.entries(PLANTED_IN_RETRIES)) {
+  Deno.test(`object: planted bug: ${bug}; the test detects it`, () => {
+    assert(found(exactSiblings(core, stepsWithRetries)));
+  });
+}
 
 Deno.test("object: merge is commutative, associative and idempotent, and includes() tells whether a merge has an effect", () => {
   fc.assert(
@@ -230,7 +182,7 @@ Deno.test("object: merge is commutative, associative and idempotent, and include
       ];
       const merged = merge(a, b);
       const [left, right] = [merge(merged, c), merge(a, merge(b, c))];
-      assertEquals([left.clock, left.siblings], [right.clock, right.siblings]);
+      assertEquals(left, right);
       assertEquals(merged, merge(b, a));
       assertEquals(merge({ ...a }, a), a);
       assertEquals(merge(merged, a), merged);

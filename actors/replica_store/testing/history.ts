@@ -1,6 +1,6 @@
 /**
  * Random histories of one key, for tests. Each history runs on replicas that hold objects, and on a simple model
- * at the same time. The model remembers every write by its request id, and all writes that its writer had seen. So
+ * at the same time. The model remembers every attempt of a write, and all attempts that its writer had seen. So
  * the model knows which writes are current. The objects must find out the same from their clocks.
  *
  * @module
@@ -50,8 +50,8 @@ export type Step =
   | { kind: "sync"; from: number; to: number }
   /** A replica loses its disk. */
   | { kind: "wipe"; at: number }
-  /** An earlier write is sent again, to replica `at`. */
-  | { kind: "retry"; write: number; at: number };
+  /** An earlier write is sent again, to replica `at`. Attempts may arrive in any order, but each only once. */
+  | { kind: "retry"; write: number; attempt: number; at: number };
 
 const replica = fc.nat({ max: 3 });
 const put = fc.record({
@@ -67,7 +67,12 @@ const read = fc.record({
 });
 const sync = fc.record({ kind: fc.constant("sync" as const), from: replica, to: replica });
 const wipe = fc.record({ kind: fc.constant("wipe" as const), at: replica });
-const retry = fc.record({ kind: fc.constant("retry" as const), write: fc.nat({ max: 30 }), at: replica });
+const retry = fc.record({
+  kind: fc.constant("retry" as const),
+  write: fc.nat({ max: 30 }),
+  attempt: fc.constantFrom(2, 256, 512),
+  at: replica,
+});
 
 /** Histories of up to 40 steps. */
 export const steps: fc.Arbitrary<Step[]> = fc.array(
@@ -92,12 +97,20 @@ export const stepsWithRetries: fc.Arbitrary<Step[]> = fc.array(
   { maxLength: 40, size: "max" },
 );
 
+/** One attempt of a write in the model. */
+interface Attempt {
+  readonly requestId: RequestId;
+  readonly number: number;
+  /** The attempts that the writer had seen. */
+  readonly saw: ReadonlySet<Attempt>;
+}
+
 /** A replica, and what it knows according to the model. */
 export interface Replica {
   /** The object that the replica holds; null if it holds none. */
   object: StoredObject | null;
-  /** The model: the writes that this replica knows. */
-  known: ReadonlySet<RequestId>;
+  /** The model: the attempts that this replica knows. */
+  known: ReadonlySet<Attempt>;
   /** The actor id under which the replica creates versions. */
   actor: ActorId;
   /** The counter of the last version that the replica created. */
@@ -107,7 +120,7 @@ export interface Replica {
 /** The context of a client, and what the client has seen according to the model. */
 interface Seen {
   readonly clock: Clock;
-  readonly known: ReadonlySet<RequestId>;
+  readonly known: ReadonlySet<Attempt>;
 }
 
 const NOTHING_SEEN: Seen = { clock: EMPTY_CLOCK, known: new Set() };
@@ -121,12 +134,10 @@ export class World {
     actor: letter.repeat(32),
     counter: 0,
   }));
-  /** The requests that were sent again. */
-  readonly retried = new Set<RequestId>();
   readonly #core: Core;
   readonly #contexts: Seen[] = [];
   readonly #writes: { readonly write: Omit<Write, "dot">; readonly seen: Seen }[] = [];
-  readonly #saw = new Map<RequestId, ReadonlySet<RequestId>>();
+  readonly #attempts: Attempt[] = [];
   #wipes = 0;
 
   /** @param core the functions under test */
@@ -134,9 +145,12 @@ export class World {
     this.#core = core;
   }
 
-  /** Returns the writes that are current. A write is current if no writer of another write in `known` had seen it. */
-  current(known: ReadonlySet<RequestId>): RequestId[] {
-    return [...known].filter((one) => ![...known].some((other) => this.#saw.get(other)!.has(one))).sort();
+  /** Returns the current writes: the attempts that no writer has seen, and that no later attempt has followed. */
+  current(known: ReadonlySet<Attempt>): RequestId[] {
+    const replaces = (by: Attempt, one: Attempt) =>
+      by.saw.has(one) || by.requestId === one.requestId && by.number > one.number;
+    const all = [...known];
+    return all.filter((one) => !all.some((by) => replaces(by, one))).map(({ requestId }) => requestId).sort();
   }
 
   /** Run one step of a history. */
@@ -149,8 +163,11 @@ export class World {
     else {
       const earlier = this.#writes[step.write % this.#writes.length];
       if (earlier === undefined) return;
-      this.retried.add(earlier.write.requestId);
-      this.#createVersion(replicas[step.at]!, earlier.write, earlier.seen);
+      const { write, seen } = earlier;
+      if (this.#attempts.some((one) => one.requestId === write.requestId && one.number === step.attempt)) {
+        return;
+      }
+      this.#createVersion(replicas[step.at]!, { ...write, attempt: step.attempt }, seen);
     }
   }
 
@@ -173,7 +190,6 @@ export class World {
       wallMs: this.#writes.length,
     };
     this.#writes.push({ write, seen });
-    this.#saw.set(write.requestId, seen.known);
     const coordinator = this.replicas[at]!;
     const sent = this.#createVersion(coordinator, write, seen);
     if (sent === null) return;
@@ -182,23 +198,23 @@ export class World {
 
   #createVersion(coordinator: Replica, unnamed: Omit<Write, "dot">, seen: Seen): StoredObject | null {
     const write = { ...unnamed, dot: { actor: coordinator.actor, counter: ++coordinator.counter } };
+    const attempt = { requestId: write.requestId, number: write.attempt ?? 0, saw: seen.known };
+    this.#attempts.push(attempt);
     const outcome = this.#core.createVersion(coordinator.object, write);
     if (!outcome.ok) return null;
     coordinator.object = this.#core.keep(outcome.object);
-    coordinator.known = coordinator.known.has(write.requestId)
-      ? coordinator.known
-      : coordinator.known.union(seen.known).union(new Set([write.requestId]));
+    coordinator.known = coordinator.known.union(seen.known).union(new Set([attempt]));
     return this.#core.toSend(outcome.object, write);
   }
 
-  #receive(to: Replica, object: StoredObject, known: ReadonlySet<RequestId>): void {
+  #receive(to: Replica, object: StoredObject, known: ReadonlySet<Attempt>): void {
     to.object = this.#core.keep(to.object === null ? object : this.#core.merge(to.object, object));
     to.known = to.known.union(known);
   }
 
   #read(from: readonly number[]): void {
     let object: StoredObject | null = null;
-    let known: ReadonlySet<RequestId> = new Set();
+    let known: ReadonlySet<Attempt> = new Set();
     for (const replica of from.map((n) => this.replicas[n]!)) {
       if (replica.object === null) continue;
       object = object === null ? replica.object : this.#core.merge(object, replica.object);
@@ -221,7 +237,6 @@ export const SENDS_ONLY_THE_NEW_VERSION: Core = {
   toSend: (merged, { dot, context }) => ({
     clock: clockOf(...context, dot),
     siblings: merged.siblings.filter((sibling) => sibling.dot === dot),
-    replaced: merged.replaced,
   }),
 };
 

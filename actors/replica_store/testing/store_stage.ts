@@ -95,7 +95,7 @@ export interface StoreStage {
   /** Read the key, as a coordinator does. */
   read(deadline: number, ticket: number, more?: Partial<ReplicaRead>): Promise<void>;
   /** Ask the store to create a version, as its coordinator does. */
-  createVersion(deadline: number, ticket: number): Promise<void>;
+  createVersion(createBy: number, ticket: number): Promise<void>;
   /** Send a new ring to the store. `more` replaces some of its fields. */
   ring(epoch: number, more?: Partial<Ring>): Promise<void>;
   /** Let the store crash and start again. */
@@ -196,10 +196,10 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
       ref.tell("read", { ...placed, ticket, from: NODE, deadline, ...more });
       return settled();
     },
-    createVersion(deadline, ticket) {
+    createVersion(createBy, ticket) {
       const value = encodeUtf8("v");
-      const write = { value, crc32c: crc32c(value), context: null, requestId: REQUEST };
-      ref.tell("createVersion", { ...placed, ...write, ticket, deadline, caughtUp: false });
+      const write = { value, crc32c: crc32c(value), context: null, requestId: REQUEST, attempt: 0 };
+      ref.tell("createVersion", { ...placed, ...write, ticket, createBy, caughtUp: false });
       return settled();
     },
     ring(epoch, more) {

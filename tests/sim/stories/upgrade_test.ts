@@ -7,9 +7,10 @@ import { PROTOCOL_VERSION, type Version } from "../../../actors/runtime/protocol
 import { onStage } from "../stage.ts";
 import { spokenIn } from "../report/tap.ts";
 
-const OLD: Version = { major: 3, minor: 0 };
-const NEW = PROTOCOL_VERSION;
-const NEWEST = `to ${NEW.major}.${NEW.minor}`;
+const OLD = PROTOCOL_VERSION;
+/** A future minor version. It adds nothing to the messages. */
+const NEW: Version = { ...OLD, minor: OLD.minor + 1 };
+const nameOf = ({ major, minor }: Version) => `${major}.${minor}`;
 
 /** A client that writes one new key after the other, and reads each once. */
 class Worker {
@@ -67,11 +68,12 @@ Deno.test("if members are upgraded one by one, and one is downgraded, no call fa
   const welcomes = spokenIn(seen).filter(({ message }) => message === "welcome");
   const between = (who: string) =>
     [...new Set(welcomes.filter(({ to }) => to.startsWith(who)).map(({ text }) => text))].sort();
-  assertEquals([between("node"), between("client")], [["to 3.0", NEWEST], ["to 3.0", NEWEST]]);
+  const both = [OLD, NEW].map((version) => `to ${nameOf(version)}`);
+  assertEquals([between("node"), between("client")], [both, both]);
 });
 
 Deno.test("a member with another major protocol version is refused, and both sides log which node to upgrade", async () => {
-  const versions = [NEW, NEW, NEW];
+  const versions = [OLD, OLD, OLD];
   const log: string[] = [];
   const options = {
     nodes: 3,
@@ -83,17 +85,19 @@ Deno.test("a member with another major protocol version is refused, and both sid
     const client = await cluster.connect();
     await client.set("k", "before");
     await cluster.stop(2);
-    versions[2] = { major: 4, minor: 0 };
+    versions[2] = { major: OLD.major + 1, minor: 0 };
     await cluster.start(2);
     const advice =
-      `node1.invalid:3001 speaks protocol ${NEW.major}.${NEW.minor}, which does not work with 4.0: ` +
-      "install a newer release of denamo at node1.invalid:3001";
+      `node1.invalid:3001 speaks protocol ${nameOf(OLD)}, and the connecting side speaks ${
+        nameOf(versions[2])
+      }: ` +
+      "the node at node1.invalid:3001 is too old; install a newer release of denamo there";
     for (const node of ["node1", "node3"]) {
       await until(() => log.some((line) => line.startsWith(node) && line.includes(advice)));
     }
     await client.set("k", "meanwhile");
     await cluster.stop(2);
-    versions[2] = NEW;
+    versions[2] = OLD;
     await cluster.start(2);
     await cluster.heal();
     assertEquals((await client.get("k", { r: 3 })).texts(), ["meanwhile"]);
