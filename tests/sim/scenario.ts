@@ -170,6 +170,7 @@ function evidenceOf(
     restores: faults.some(({ kind }) => kind === "restore"),
     sloppy: plan.sloppy,
     clockErrorMs: clockErrorOf(plan),
+    wrongClocks: faults.some(({ kind }) => kind === "clock-skew" || kind === "clock-jump"),
     isTimeUnknown: cluster.restarts > 0 || faults.some(({ kind }) => MEMBERSHIP.has(kind)),
     starts: startsOf(plan, cluster) + handovers(plan) + hintActors,
     ...troubledOf(plan),

@@ -26,7 +26,7 @@ interface Store {
 }
 
 /** The options of a call. */
-interface Asked extends Pick<PlannedCall, "sloppy" | "ttlMs" | "badContext"> {
+interface Asked extends Pick<PlannedCall, "sloppy" | "ttlMs" | "isCrossed" | "badContext"> {
   /** The timeout of the call, in milliseconds. */
   readonly timeoutMs: number;
   /** R or W; 0 for the cluster's default. */
@@ -71,17 +71,21 @@ export class Caller {
     return type === "item" ? this.#client.items(PARENT) : type === "string" ? this.#strings! : this.#client;
   }
 
+  /** Whether stand-ins count for a call. The Redis port is always strict. */
+  #sloppyAt(store: Store, asked: Asked): Pick<Asked, "sloppy"> {
+    return store === this.#strings ? { sloppy: false } : sloppyOf(asked);
+  }
+
   /** Read a key. */
   get(key: string, asked: Asked): Promise<Operation> {
     const { timeoutMs, quorum, isFinal = false } = asked;
     const r = quorum || this.#defaults.r;
-    const operation = this.#begin({ kind: "get", key, timeoutMs, quorum: r, isFinal, ...sloppyOf(asked) });
+    const other = typeOf(key) === "string" ? this.#client : this.#strings!;
+    const store = asked.isCrossed ? other : this.#storeOf(key);
+    const terms = { timeoutMs, quorum: r, isFinal, ...this.#sloppyAt(store, asked) };
+    const operation = this.#begin({ kind: "get", key, ...terms });
     return this.#settle(operation, async () => {
-      const result = await this.#storeOf(key).get(key, {
-        timeoutMs,
-        ...(quorum > 0 && { r }),
-        ...sloppyOf(asked),
-      });
+      const result = await store.get(key, { timeoutMs, ...(quorum > 0 && { r }), ...sloppyOf(asked) });
       this.#read.set(key, { id: operation.id, context: result.context });
       return result.texts();
     });
@@ -128,7 +132,12 @@ export class Caller {
     const { r, w } = this.#defaults;
     const operation = this.#begin({
       ...{ kind: value === null ? "del" : "put", key, value, asked: r },
-      ...{ timeoutMs, quorum: quorum || w, ...sloppyOf(asked), ...ttlOf(value, asked) },
+      ...{
+        timeoutMs,
+        quorum: quorum || w,
+        ...this.#sloppyAt(this.#storeOf(key), asked),
+        ...ttlOf(value, asked),
+      },
     });
     const options = { timeoutMs, ...(quorum > 0 && { w: quorum }), ...sloppyOf(asked) };
     return this.#settle(operation, async () => {
@@ -168,10 +177,10 @@ export class Caller {
     }, () => operation);
   }
 
-  /** Add a number to a counter. */
+  /** Add a number to a counter. Increments are always strict. */
   add(key: string, amount: string, { timeoutMs }: Asked): Promise<Operation> {
-    const quorum = this.#defaults.w;
-    const operation = this.#begin({ kind: "put", key, value: amount, adds: true, timeoutMs, quorum });
+    const terms = { timeoutMs, quorum: this.#defaults.w, sloppy: false };
+    const operation = this.#begin({ kind: "put", key, value: amount, adds: true, ...terms });
     return this.#settle(operation, async () => {
       await this.#client.increment(key, Number(amount), { timeoutMs });
       return [];
@@ -196,9 +205,9 @@ export class Caller {
     });
   }
 
-  /** Change when a string expires: after `ttlMs`, or never. */
+  /** Change at the Redis port when a string or a counter expires: after `ttlMs`, or never. */
   expire(key: string, { ttlMs }: Pick<Asked, "ttlMs">): Promise<Operation> {
-    const terms = { timeoutMs: REDIS_TIMEOUT_MS, quorum: this.#defaults.r };
+    const terms = { timeoutMs: REDIS_TIMEOUT_MS, quorum: this.#defaults.r, sloppy: false };
     const operation = this.#begin({ kind: "expire", key, ...terms, ...(ttlMs !== undefined && { ttlMs }) });
     return this.#settle(operation, async () => {
       await this.#strings!.expire(key, ttlMs);

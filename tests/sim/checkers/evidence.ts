@@ -113,6 +113,8 @@ export interface Evidence {
   readonly sloppy?: boolean;
   /** How much too early or too late a value may expire, because the clocks of the members differ (default 0). */
   readonly clockErrorMs?: number;
+  /** Whether the wall clock of a node was wrong at any time (default false). */
+  readonly wrongClocks?: boolean;
   /**
    * Whether nodes started or became members while clients were at work (default false). Such a node does not know
    * the time until it has heard from most members. Until then it shows values that have expired.

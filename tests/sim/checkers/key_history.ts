@@ -28,14 +28,19 @@ export type Writes = bigint;
 /** How long after the client's deadline a coordinator may still work on a write. */
 const LATE_MS = 2_000;
 
+/** Without faults of clocks, the write time of a version differs from the true time by less than this. */
+const WRITE_TIME_ERROR_MS = 50;
+
 /** The empty set. */
 export const NONE: Writes = 0n;
 
 /** Properties of the history that decide what its operations were promised. */
-export type Terms = Pick<Evidence, "n" | "losses" | "restores" | "sloppy" | "clockErrorMs"> & {
-  /** Whether to make no allowance for writes that took effect twice. */
-  readonly strict?: boolean;
-};
+export type Terms =
+  & Pick<Evidence, "n" | "losses" | "restores" | "sloppy" | "clockErrorMs" | "wrongClocks">
+  & {
+    /** Whether to make no allowance for writes that took effect twice. */
+    readonly strict?: boolean;
+  };
 
 /** The operations of one key. */
 export class KeyHistory {
@@ -59,7 +64,7 @@ export class KeyHistory {
   readonly #known = new Map<Operation, Writes>();
   readonly #stale = new Map<Operation, Writes>();
   /**
-   * Results of {@link KeyHistory.expires}. An updated value depends on all values that the update read. Without
+   * The expiry that each write has set. An updated value depends on all values that the update read. Without
    * this memory the computation would take exponential time.
    */
   readonly #expires = new Map<Operation, Expiry>();
@@ -133,45 +138,57 @@ export class KeyHistory {
     return sloppy ?? this.#terms.sloppy ?? false;
   }
 
-  /** The earliest and the latest time at which the value of a write may expire. */
-  expires(write: Operation): Expiry {
-    const known = this.#expires.get(write);
-    if (known !== undefined) return known;
-    const found = this.#whenExpires(write);
-    this.#expires.set(write, found);
-    return found;
-  }
-
-  #whenExpires(write: Operation): Expiry {
-    if (write.adds) return this.#expiresWithValue(write);
-    const own = this.#ownExpiry(write);
-    if (this.#changes.length === 0) return own;
-    const set = { startMs: write.startMs, latestMs: latestMs(write), expiry: own };
-    const changes = this.#changes.map((one) => ({
-      startMs: one.startMs,
-      latestMs: latestMs(one),
-      isSure: one.outcome === "ok" && !this.#terms.losses && !this.#isSloppy(one) && !this.#isSloppy(write),
-      expiry: this.#ownExpiry(one),
-    })).filter((one) => one.latestMs > write.startMs);
-    // A change has replaced all earlier times, unless the value may have expired before. Then it was for a later value.
-    const valid = [set, ...changes].filter(({ latestMs, expiry: [expiresMs] }) =>
-      !changes.some((one) => one.isSure && one.startMs > latestMs && one.latestMs < expiresMs)
-    );
+  /**
+   * The earliest and the latest time at which the value of a write may expire. The latest acknowledged change of its
+   * time to live decides. `readMs`: the bounds need to hold only for reads that begin at this time or later.
+   */
+  expires(write: Operation, readMs = -Infinity): Expiry {
+    if (write.adds) return this.#expiresWithValue(write, readMs);
+    const changes = this.#changes.filter((change) => latestMs(change) > write.startMs);
+    if (changes.length === 0) return this.#ownExpiry(write);
+    const isSure = (call: Operation) => call.outcome === "ok" && !this.#terms.losses && !this.#isSloppy(call);
+    const sure = isSure(write) ? changes.filter(isSure) : [];
+    // An acknowledged change has found a value. It was this value if the old time had not come yet, or if the key had
+    // no other value. The second reason needs no clock, so it also holds while a node is paused or cut off.
+    const aloneUntilMs = Math.min(readMs, this.#nextValueMs(write));
+    const isReplaced = (call: Operation) => {
+      const untilMs = Math.max(this.#ownExpiry(call)[0], aloneUntilMs);
+      return sure.some(({ startMs, endMs }) => startMs > latestMs(call) && endMs < untilMs);
+    };
+    const valid = [write, ...changes].filter((call) => !isReplaced(call));
+    // Later changes may have missed a change that was not acknowledged. Then the longer time to live counts.
+    const missed = changes.filter(({ outcome }) => outcome !== "ok");
     return [
-      Math.min(...valid.map(({ expiry: [earliest] }) => earliest)),
-      Math.max(...valid.map(({ expiry: [, latest] }) => latest)),
+      Math.min(...valid.map((call) => this.#ownExpiry(call)[0])),
+      Math.max(...[...valid, ...missed].map((call) => this.#ownExpiry(call)[1])),
     ];
   }
 
+  /** The earliest time from which the key may have a value that `write` has not replaced, besides its own. */
+  #nextValueMs(write: Operation): number {
+    const others = this.#where((other) =>
+      other !== write && other.kind === "put" && other.outcome !== "failed"
+    );
+    return Math.min(Infinity, ...this.listed(others & ~this.replacedBy(write)).map(({ startMs }) => startMs));
+  }
+
   /** An increment is gone when the value expires to which it was added. Which value that is can be unknown. */
-  #expiresWithValue({ startMs }: Operation): Expiry {
+  #expiresWithValue({ startMs }: Operation, readMs: number): Expiry {
     const values = this.writes.filter(({ adds, outcome }) => !adds && outcome !== "failed");
-    const expiries = values.map((write) => this.expires(write)).filter(([, latest]) => latest > startMs);
+    const expiries = values.map((write) => this.expires(write, readMs)).filter(([, latest]) =>
+      latest > startMs
+    );
     return [Math.min(Infinity, ...expiries.map(([earliest]) => earliest)), Infinity];
   }
 
   /** When a value expires if no later call has changed it. Or, for such a call: when the value expires after it. */
   #ownExpiry(write: Operation): Expiry {
+    const expiry = this.#expires.get(write) ?? this.#expirySetBy(write);
+    this.#expires.set(write, expiry);
+    return expiry;
+  }
+
+  #expirySetBy(write: Operation): Expiry {
     const { startMs, ttlMs, context } = write;
     if (ttlMs === undefined) return NEVER;
     if (ttlMs === "kept") {
@@ -213,21 +230,27 @@ export class KeyHistory {
         write.outcome !== "failed" && !write.hasBadContext && write.startMs < read.endMs
       );
       const gone = possible &
-        this.#where((write) => write.kind === "del" || this.expires(write)[0] <= read.endMs);
+        this.#where((write) => write.kind === "del" || this.expires(write, read.startMs)[0] <= read.endMs);
       const there = this.shown(read) | gone | possible & this.#outshone(read, gone);
       return there | this.#replaced(there, this.atMost);
     });
 
   /**
    * The writes whose values a read does not show because another value may be younger. A counter or string has only one
-   * value: the youngest, or none if that one is `gone`.
+   * value: the youngest, or none if that one is `gone`. An earlier write can be the younger one only by a wrong clock.
    */
   #outshone(read: Operation, gone: Writes): Writes {
     if (this.type !== "counter" && this.type !== "string") return NONE;
     const sets = this.#where(({ adds }) => !adds);
-    const younger = sets & (this.shown(read) | gone);
-    if (younger === NONE) return NONE;
-    return sets & this.#where((write, own) => (younger & ~own & ~this.replacedBy(write)) !== NONE);
+    const rivals = sets & (this.shown(read) | gone);
+    if (rivals === NONE) return NONE;
+    const errorMs = this.#terms.wrongClocks ? Infinity : WRITE_TIME_ERROR_MS;
+    return sets &
+      this.#where((write, own) =>
+        this.listed(rivals & ~own & ~this.replacedBy(write)).some((rival) =>
+          latestMs(rival) + errorMs > write.startMs
+        )
+      );
   }
 
   /** The writes that a write certainly replaced. */

@@ -158,3 +158,39 @@ Deno.test("the checkers accept that an expired Redis string is missing, even if 
     k.expire({ ...STRING, ttlMs: 9_000, atMs: [220, 230] });
     k.final(["b"], { ...STRING, atMs: [500, 510] });
   }));
+
+Deno.test("the checkers expect a value to outlive its old time after PERSIST, even if they know that time only roughly", () => {
+  const story = (last: readonly string[], rivalMs?: number) => (k: Story) => {
+    k.put("a", { ...STRING, asked: 2, ttlMs: 3_000, atMs: [0, 10] });
+    if (rivalMs) k.put("b", { ...STRING, outcome: "unknown", atMs: [rivalMs, rivalMs + 10] });
+    k.get([], { ...STRING, atMs: [500, 510] }); // by some clock, the old time may have passed
+    k.expire({ ...STRING, atMs: [1_000, 1_010] });
+    k.final(last, { ...STRING, atMs: [9_000, 9_010] });
+  };
+  const paused = { clockErrorMs: 5_000 };
+  verdict([], story(["a"]), paused);
+  verdict([LOST], story([]), paused);
+  verdict([LOST], story([], 2_000), paused);
+  verdict([], story([], 900), paused); // a may have expired, and PERSIST may have found b
+});
+
+Deno.test("the checkers let an earlier delete explain a missing string only if a clock was wrong", () => {
+  const story = (k: Story) => {
+    k.del({ ...STRING, asked: 2, outcome: "unknown", atMs: [0, 10] });
+    k.put("a", { ...STRING, asked: 2, atMs: [5_000, 5_010] });
+    k.final([], STRING);
+  };
+  verdict([LOST], story);
+  verdict([], story, { wrongClocks: true });
+});
+
+Deno.test("a change of the time to live that was not acknowledged may outlast a later, shorter one", () => {
+  const story = (outcome: "ok" | "unknown") => (k: Story) => {
+    k.put("a", { ...STRING, asked: 2, ttlMs: 60_000 });
+    k.expire({ ...STRING, outcome });
+    k.expire({ ...STRING, ttlMs: 100, atMs: [5_000, 5_010] });
+    k.final(["a"], { ...STRING, atMs: [9_000, 9_010] });
+  };
+  verdict([], story("unknown"));
+  verdict([SHOWN], story("ok"));
+});

@@ -10,6 +10,7 @@ import type { SimulatedRandom } from "../../../actors/simulated/random.ts";
 import { withCallOptions } from "./call_options.ts";
 import { withOperators } from "./operators.ts";
 import type { Plan } from "./plan.ts";
+import { withSessions } from "./sessions.ts";
 import { withBursts, withLargeValues, withManyPages } from "./storage_kinds.ts";
 import { withTwoLosers } from "./two_losers.ts";
 import { withTypes } from "./typed_calls.ts";
@@ -24,6 +25,7 @@ export const KIND_NAMES = [
   "operators",
   "types",
   "losers",
+  "sessions",
 ] as const;
 
 /** One of {@link KIND_NAMES}. */
@@ -63,12 +65,15 @@ export const KINDS: Readonly<Record<KindName, HistoryKind>> = {
   },
   types: { what: "counters, items under a key, and strings that expire", adjust: withTypes },
   losers: { what: "two members lose their stores while others join and leave", adjust: withTwoLosers },
+  sessions: { what: "times to live are extended while an owner is away", faults: [], adjust: withSessions },
 };
 
 /** If no kind is asked for, one of this many histories has values that merge themselves. */
 const TYPES_EVERY = 6;
 /** One of this many of the others has two members that lose their stores. */
 const LOSERS_EVERY = 20;
+/** One of this many of the others has sliding sessions. */
+const SESSIONS_EVERY = 15;
 /** Half of the others are of these kinds. */
 const USUAL: readonly KindName[] = ["options", "pages", "bursts", "large", "operators"];
 
@@ -76,5 +81,6 @@ const USUAL: readonly KindName[] = ["options", "pages", "bursts", "large", "oper
 export function drawKind(random: SimulatedRandom): KindName {
   if (random.fork("types").integer(TYPES_EVERY) === 0) return "types";
   if (random.fork("losers").integer(LOSERS_EVERY) === 0) return "losers";
+  if (random.fork("sessions").integer(SESSIONS_EVERY) === 0) return "sessions";
   return random.chance(0.5) ? "mixed" : random.pick(USUAL);
 }

@@ -21,7 +21,7 @@ export interface PlannedCall {
   readonly atMs: number;
   /**
    * The kind of call. `add` increments a counter, `range` lists the items of a key, and `expire` changes when a string
-   * expires.
+   * or a counter expires.
    */
   readonly kind: "get" | "put" | "del" | "add" | "range" | "expire";
   /** The number of the key. */
@@ -36,6 +36,8 @@ export interface PlannedCall {
   readonly sloppy?: boolean;
   /** The value expires after this time. Absent: it never expires, or an updated value keeps its expiry. */
   readonly ttlMs?: number;
+  /** Whether a read uses the other port: the native port for a string, the Redis port for a counter. */
+  readonly isCrossed?: boolean;
   /** Send a context of another key, or a damaged one; absent: send no bad context. */
   readonly badContext?: "foreign" | "damaged";
 }

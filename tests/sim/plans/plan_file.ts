@@ -60,6 +60,7 @@ const plan = exact({
         sizeBytes: integer(0, 8 << 20),
         sloppy: optional(flag),
         ttlMs: optional(integer(1, MOST_TTL_MS)),
+        isCrossed: optional(flag),
         badContext: optional(oneOf("foreign", "damaged")),
       }),
       MOST_CALLS,

@@ -6,6 +6,7 @@
 
 import { ReadQuorum } from "../../../actors/coordinator/read_quorum.ts";
 import { LISTING_CORE, type ListingCore } from "../../../actors/listing/listing_core.ts";
+import { encodeContext } from "../../../actors/objects/context.ts";
 import { withoutHistory } from "../../../actors/objects/history.ts";
 import {
   createVersion,
@@ -185,7 +186,7 @@ export const TYPE_BUGS: readonly Bug[] = [
   {
     name: "increments that were added up in one entry still count in their own entries",
     breaks: "they count twice",
-    plan: CALM,
+    plan: { ...CALM, from: 8 },
     plant: () => store({ withoutHistory: addedUpTwice }),
   },
   {
@@ -210,6 +211,19 @@ export const TYPE_BUGS: readonly Bug[] = [
     plan: inTurns("string", [["put", 0], ["del", 100], ["get", 200]], [["expire", 100, 60_000]]),
     plant: () => ({
       cores: { coordinator: { readQuorum: (options) => new WithoutTombstones(options) } },
+    }),
+  },
+  {
+    // Readers do not notice this bug, because the tombstone of an expired value hides no later change. The checkers
+    // find the tombstone on the replicas, beside a value that has not expired.
+    name: "the expirer trusts its own copy",
+    breaks: "a node that was away deletes a value whose time to live was extended meanwhile",
+    plan: { kind: "sessions", forMs: 10_000 },
+    isUnmended: true,
+    plant: () => ({
+      cores: {
+        expirer: { contextOf: ({ key, clock }, _, clusterId) => encodeContext({ clock }, key, clusterId) },
+      },
     }),
   },
   {
