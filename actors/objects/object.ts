@@ -189,9 +189,10 @@ export function createVersion(local: StoredObject | null, write: Write): Version
     return { ok: false, code: "superseded", message };
   }
   const named = nameAttempt(write, known);
+  // A change of the expiry time comes after its value, even if this replica lacks the value and its clock is behind.
   const wallMs = Math.min(
     Number.MAX_SAFE_INTEGER,
-    Math.max(0, Math.trunc(write.wallMs), 1 + newestOf(siblings)),
+    Math.max(0, Math.trunc(write.wallMs), 1 + newestOf(siblings), 1 + (write.ageMs ?? -1)),
   );
   // A counter's new version copies the increments of the versions that it replaces. So it may replace only versions
   // that this replica holds. Replacing a version that is stored elsewhere would lose that version's increments.

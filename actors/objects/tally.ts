@@ -215,7 +215,7 @@ export function countedVersionOf(
   if (!adds) {
     // The sender has found the counter alive at R replicas. That counts, even if the old time has passed since.
     if (base!.tombstone && !counter.entries.some(isOpen)) return null;
-    const tally = encodeTally({ changedMs: wallMs, entries: counter.entries });
+    const tally = tallyOf(wallMs, counter.entries);
     return versionOf({ ...valueIn(counter), ageMs, expiresMs, dot, requestId }, tally, wallMs);
   }
   if ((base?.expiresMs ?? Infinity) <= nowMs) {
@@ -255,7 +255,12 @@ export function seenTally(
   seen?: Uint8Array,
 ): Uint8Array | undefined {
   if (seen === undefined && !siblings.some(hasTally)) return undefined;
-  return encodeTally({ changedMs, entries: allSeen(counterOf(siblings, seen)) });
+  return tallyOf(changedMs, allSeen(counterOf(siblings, seen)));
+}
+
+/** Encodes a tally, which is never empty. There are no entries if only an outlived tombstone had a tally. */
+function tallyOf(changedMs: number, entries: readonly TallyEntry[]): Uint8Array | undefined {
+  return entries.length === 0 ? undefined : encodeTally({ changedMs, entries });
 }
 
 /** Returns the list of increments for the version that a set, a delete or an expiry creates in place of `gone`. */
