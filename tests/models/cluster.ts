@@ -1,0 +1,183 @@
+/**
+ * Three replicas of one key, with R = W = 2. Both models build their calls from the steps of this file.
+ *
+ * Every version that was created may reach every replica at any later time, as a late message or a hint does. Any
+ * replica may merge the object of another one, as in read repair and anti-entropy. One member at a time may be away.
+ */
+
+import { encodeObject } from "../../actors/objects/codec.ts";
+import type { Shown } from "../../actors/objects/conflicts.ts";
+import { STORE_PREFIX } from "../../actors/objects/ids.ts";
+import type { Sibling, StoredObject, Write } from "../../actors/objects/object.ts";
+import { hasTally } from "../../actors/objects/tally.ts";
+import { type Clock, descends, type Dot } from "../../actors/objects/version_vector.ts";
+import { equalBytes } from "../../actors/runtime/bytes.ts";
+import { crc32c } from "../../actors/runtime/crc32c.ts";
+import type { SimulatedRandom } from "../../actors/simulated/random.ts";
+import type { Product } from "./product.ts";
+import { choose, type Process, Violation, type World } from "./scheduler.ts";
+import { NAMES, namesIn, requestIdOf } from "./values.ts";
+
+const NODES = ["x", "y", "z"] as const;
+/** The name of a replica. */
+export type Node = typeof NODES[number];
+
+const NOTHING: StoredObject = { clock: [], siblings: [] };
+const actorOf = (node: Node) => STORE_PREFIX + `${NODES.indexOf(node)}`.repeat(30);
+
+/** The speeds of the steps that this file offers besides the usual ones. */
+export const BACKGROUND_SPEEDS = { reaches: 0.02, repairs: 0.003, removes: 0.03, ends: 0.05, times: 0.05 };
+
+/** The replicas, and the messages between them. */
+export class Cluster {
+  readonly held: Record<Node, StoredObject> = { x: NOTHING, y: NOTHING, z: NOTHING };
+  #away: Node | null = null;
+  /** How far the wall clock of each node is from the true time. */
+  readonly #skewMs: Record<Node, number>;
+  readonly #issued = { x: 0, y: 0, z: 0 };
+  /** All objects that a replica has ever held. */
+  readonly #reached: StoredObject[] = [NOTHING];
+  /** The merge of all versions. The replicas hold it once every message has arrived. */
+  #healed = NOTHING;
+  /** The result of {@link views}; null if a replica has changed since. */
+  #views: Map<string, StoredObject> | null = null;
+
+  constructor(readonly world: World, readonly product: Product, random: SimulatedRandom, mostSkewMs: number) {
+    const skew = () => random.pick([0, 0, Math.round(random.between(-mostSkewMs, mostSkewMs))]);
+    this.#skewMs = { x: skew(), y: skew(), z: skew() };
+    world.spawn("a crash", this.#absences());
+    world.spawn("anti-entropy", this.#repairs());
+  }
+
+  /** The nodes that are not away, without those in `except`. */
+  present(...except: Node[]): Node[] {
+    return NODES.filter((node) => node !== this.#away && !except.includes(node));
+  }
+
+  /** Reads two replicas, one after the other. Returns the merge of their objects. */
+  *read(): Process<StoredObject> {
+    const first = yield* choose("reads", () => this.present());
+    const found = this.held[first];
+    const second = yield* choose("reads", () => this.present(first));
+    return this.product.merge(found, this.held[second]);
+  }
+
+  /** Fetches the object of another replica if `node` lacks versions of the context. It may still lack some then. */
+  *catchUp(node: Node, context: Clock): Process {
+    if (descends(this.held[node].clock, context)) return;
+    const other = yield* choose(`fetches for ${node} from`, () => this.present(node));
+    this.#store(node, this.held[other]);
+  }
+
+  /** Creates a version at `node`, as `version_creator.ts` does. Returns the new object; null if it is refused. */
+  create(node: Node, name: string, write: Omit<Write, "dot" | "wallMs" | "crc32c">): StoredObject | null {
+    const outcome = this.product.createVersion(this.held[node], {
+      ...write,
+      crc32c: write.value === null ? 0 : crc32c(write.value),
+      dot: { actor: actorOf(node), counter: this.#issued[node] + 1 },
+      wallMs: this.world.nowMs + this.#skewMs[node],
+    });
+    if (!outcome.ok) return null;
+    const { object } = outcome;
+    this.#issued[node]++;
+    this.#healed = this.product.merge(this.#healed, object);
+    this.#hold(node, object);
+    this.world.spawn(`a late copy of ${name}`, this.#lateCopies(node, object));
+    return object;
+  }
+
+  /** Stores the object that `creator` has created at a second replica. Returns false after a timeout. */
+  *replicate(creator: Node, object: StoredObject): Process<boolean> {
+    const step = yield () => [...this.present(creator).map((node) => `replicates to ${node}`), "times out"];
+    if (step === "times out") return false;
+    this.#store(step.at(-1) as Node, object);
+    return true;
+  }
+
+  /** Returns what a reader of this object gets at the time `nowMs`. */
+  show(object: StoredObject, nowMs = this.world.nowMs): Shown {
+    return this.product.shownValues("siblings", object, () => nowMs);
+  }
+
+  /** The objects that a read could get: from each majority now, and after all messages have arrived. */
+  views(): ReadonlyMap<string, StoredObject> {
+    const { held: { x, y, z }, product: { merge } } = this;
+    return this.#views ??= new Map([
+      ["x and y", merge(x, y)],
+      ["x and z", merge(x, z)],
+      ["y and z", merge(y, z)],
+      ["the healed cluster", this.#healed],
+    ]);
+  }
+
+  describe(): string {
+    const lines = NODES.map((node) =>
+      `${node} (skew ${this.#skewMs[node]} ms) holds ${textOf(this.held[node])}`
+    );
+    return [`the time is ${this.world.nowMs}`, ...lines].join("\n");
+  }
+
+  #store(node: Node, object: StoredObject): void {
+    this.#hold(node, this.product.merge(this.held[node], object));
+  }
+
+  /** Gives a replica a new object. Checks the laws of merge with the other replicas, and with older objects. */
+  #hold(node: Node, object: StoredObject): void {
+    this.held[node] = object;
+    this.#views = null;
+    const reached = this.#reached;
+    const older = (share: number) => reached[Math.floor(share * reached.length)]!;
+    checkLaws(this.product, this.held.x, this.held.y, this.held.z);
+    checkLaws(this.product, object, older(1 / 3), older(2 / 3));
+    reached.push(object);
+  }
+
+  *#lateCopies(creator: Node, object: StoredObject): Process {
+    for (const holders = [creator]; holders.length < NODES.length;) {
+      const node = yield* choose("reaches", () => this.present(...holders));
+      this.#store(node, object);
+      holders.push(node);
+    }
+  }
+
+  *#repairs(): Process {
+    const pairs = () => this.present().flatMap((to) => this.present(to).map((from) => `${to} from ${from}`));
+    for (;;) {
+      const [to, from] = (yield* choose("repairs", pairs)).split(" from ") as [Node, Node];
+      this.#store(to, this.held[from]);
+    }
+  }
+
+  *#absences(): Process {
+    for (;;) {
+      this.#away = yield* choose("removes", () => NODES);
+      yield () => ["ends"];
+      this.#away = null;
+    }
+  }
+}
+
+/** Checks that merge is a join on three objects. Replicas compare encodings, so the encodings must be equal. */
+function checkLaws({ merge }: Product, a: StoredObject, b: StoredObject, c: StoredObject): void {
+  const expect = (law: string, left: StoredObject, right: StoredObject) => {
+    if (equalBytes(encodeObject(left), encodeObject(right))) return;
+    throw new Violation("merge is no join", `it is not ${law} on ${[a, b, c].map(textOf).join(", ")}`);
+  };
+  const both = merge(a, b);
+  expect("commutative", both, merge(b, a));
+  expect("associative", merge(both, c), merge(a, merge(b, c)));
+  expect("idempotent", merge(both, { ...both }), both); // a copy, because merge has a shortcut for the same object
+}
+
+/** Returns an object as text, such as `{A@x1 wallMs=1000000 | x1}`: the siblings with their dots, then the clock. */
+function textOf({ siblings, clock }: StoredObject): string {
+  const dotText = ({ actor, counter }: Dot) =>
+    (NODES.find((node) => actorOf(node) === actor) ?? NAMES.find((name) => requestIdOf(name) === actor)!) +
+    counter;
+  const siblingText = (one: Sibling) => {
+    const value = one.tombstone ? "tombstone" : namesIn([one]).join("") + (hasTally(one) ? "+tally" : "");
+    const fields = (["wallMs", "ageMs", "expiresMs", "replacedMs"] as const).filter((field) => field in one);
+    return [`${value}@${dotText(one.dot)}`, ...fields.map((field) => `${field}=${one[field]}`)].join(" ");
+  };
+  return `{${siblings.map(siblingText).join(", ")} | ${clock.map(dotText).join(" ")}}`;
+}

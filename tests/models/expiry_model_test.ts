@@ -1,0 +1,139 @@
+import { encodeContext } from "../../actors/objects/context.ts";
+import { ageOf } from "../../actors/objects/tally.ts";
+import { expectBroken, expectCaught, expectNone, RUNS } from "./expect.ts";
+import { type Command, expiryModel, type Workload } from "./expiry_model.ts";
+import { PRODUCT, type Product } from "./product.ts";
+import { play, search } from "./scheduler.ts";
+
+const CHANGES: Command[] = ["EXPIRE 1", "EXPIRE 3", "PERSIST"];
+const OVERWRITES: Command[] = ["DEL", "SET", "SET EX 1", "SET EX 3"];
+const ONE_VALUE: Workload = { first: ["SET EX 2", "SET"], later: CHANGES, hasOneLead: false };
+const MANY_VALUES: Workload = { first: ["SET EX 2"], later: OVERWRITES, hasOneLead: false };
+const COUNTER: Workload = {
+  first: ["SET EX 2", "INCR"],
+  later: [...CHANGES, "INCR", "INCR"],
+  hasOneLead: true,
+};
+const STRINGS: Workload = { first: ["SET EX 2"], later: [...CHANGES, ...OVERWRITES], hasOneLead: false };
+const ANYTHING: Workload = { ...COUNTER, later: [...COUNTER.later, ...OVERWRITES], hasOneLead: false };
+
+const real = (workload: Workload) => expiryModel(PRODUCT, workload);
+const planted = (bug: Partial<Product>, workload: Workload) => expiryModel({ ...PRODUCT, ...bug }, workload);
+
+Deno.test("a value lives until its latest acknowledged time; of concurrent changes, the longer counts", () => {
+  expectNone(search(real(ONE_VALUE), RUNS));
+});
+
+Deno.test("values that expire, and are set and deleted concurrently, follow all rules", () => {
+  expectNone(search(real(MANY_VALUES), RUNS));
+});
+
+Deno.test("a counter with one lead keeps all increments until its latest acknowledged time", () => {
+  expectNone(search(real(COUNTER), RUNS));
+});
+
+// The product breaks these rules in the next two workloads. The tests "known fault" below show how. When a fault is
+// mended, its test fails: then remove its rules from these lists.
+const BESIDE_AN_OVERWRITE = ["the ports disagree", "a value outlives its DEL", "a value outlives its SET"];
+const WITH_TWO_LEADS = ["a value is gone too early", "an increment is lost"];
+
+Deno.test("changes of the time to live beside SET and DEL lose no value", () => {
+  expectNone(search(real(STRINGS), RUNS, BESIDE_AN_OVERWRITE));
+});
+
+Deno.test("with counters, two leads and all commands, merge is a join and nothing counts twice", () => {
+  expectNone(search(real(ANYTHING), RUNS, [...BESIDE_AN_OVERWRITE, ...WITH_TWO_LEADS]));
+});
+
+// --- planted bugs ----------------------------------------------------------------------------------------------------
+
+Deno.test("planted bug is caught: the expirer trusts its own copy", () => {
+  const bug: Partial<Product> = {
+    expirerContextOf: ({ key, clock }, _read, id) => encodeContext({ clock }, key, id),
+  };
+  for (const workload of [ONE_VALUE, COUNTER]) {
+    expectCaught(planted(bug, workload), "the expirer deletes a live value");
+  }
+});
+
+Deno.test("planted bug is caught: the tombstone of an expired value wins a tie of ages", () => {
+  const shownValues: Product["shownValues"] = (policy, object, wallMs) => {
+    const goneMs = Math.max(-1, ...object.siblings.filter((one) => one.tombstone).map(ageOf));
+    return { ...PRODUCT.shownValues(policy, object, wallMs), goneMs };
+  };
+  const youngest: Product["youngest"] = ({ values, goneMs = -1 }) =>
+    PRODUCT.youngest({ values, goneMs: goneMs + 1 });
+  expectCaught(planted({ shownValues, youngest }, ONE_VALUE), "the ports disagree");
+});
+
+Deno.test("planted bug is caught: of concurrent changes of the time to live, the shorter counts", () => {
+  const shownValues: Product["shownValues"] = (policy, { clock, siblings }, wallMs) => {
+    const soonestMs = Math.min(
+      ...siblings.map((one) => one.tombstone ? Infinity : one.expiresMs ?? Infinity),
+    );
+    const soonest = siblings.filter((one) => (one.expiresMs ?? Infinity) === soonestMs);
+    return PRODUCT.shownValues(policy, { clock, siblings: soonest }, wallMs);
+  };
+  expectCaught(planted({ shownValues }, ONE_VALUE), "a value is gone too early");
+});
+
+// --- single schedules ------------------------------------------------------------------------------------------------
+
+/** Replicas x and y hold the value A, which expires after two seconds. */
+const STORED = "A: begins SET EX 2; A: reads x; A: reads y; A: writes at x; A: replicates to y";
+/** PERSIST and another command have both read A. */
+const persistBeside = (command: Command) =>
+  `${STORED}; B: begins PERSIST; B: reads x; B: reads y; C: begins ${command}; C: reads x; C: reads y`;
+
+Deno.test("PERSIST beside DEL or SET EX leaves no old value, if the overwrite meets that value at its replica", () => {
+  const forgetful: Product["createVersion"] = (held, write) => {
+    const outcome = PRODUCT.createVersion(held, write);
+    if (!outcome.ok) return outcome;
+    const siblings = outcome.object.siblings.map(({ replacedMs: _, ...rest }) => rest);
+    return { ...outcome, object: { ...outcome.object, siblings } };
+  };
+  for (const command of ["DEL", "SET EX 3"] as const) {
+    const schedule = `${persistBeside(command)}
+      B: writes at x; C: writes at y; B: replicates to z; C: replicates to z`;
+    expectNone(play(real(STRINGS), 1, schedule));
+    expectBroken(play(planted({ createVersion: forgetful }, STRINGS), 1, schedule), ...BESIDE_AN_OVERWRITE);
+  }
+});
+
+Deno.test("a change of the time to live keeps the age of its value, on a stale replica whose clock is behind", () => {
+  const schedule = `
+    A: begins SET EX 2; A: reads y; A: reads x; A: writes at z
+    D: begins EXPIRE 3; D: reads z; D: reads y; B: begins EXPIRE 3; B: reads y; B: reads z
+    B: writes at y; B: fetches for y from x; a late copy of A: reaches x; D: writes at x`;
+  expectNone(play(real(STRINGS), 1780, schedule)); // with this seed, the clock of z is 1.6 seconds ahead
+});
+
+Deno.test("a counter stays readable if only its outlived tombstone has a tally", () => {
+  const schedule = `${STORED}
+    B: begins PERSIST; B: reads x; B: reads y; C: begins EXPIRE 3; C: reads x; C: reads y
+    D: begins INCR; D: reads x; D: reads y; D: writes at x; D: replicates to y; time: passes; time: passes
+    the expirer of x: finds its copy expired; the expirer of x: reads x; the expirer of x: reads y
+    the expirer of x: writes a tombstone; B: writes at x; C: writes at x`;
+  expectNone(play(real(ANYTHING), 1, schedule));
+});
+
+// --- known faults ----------------------------------------------------------------------------------------------------
+
+// `createVersion` computes `replacedMs` from the siblings that it removes. Here PERSIST has already removed the value.
+Deno.test("known fault: native clients still read a value if PERSIST reaches the replica just before DEL", () => {
+  const schedule = `${persistBeside("DEL")}; B: writes at x; C: writes at x`;
+  expectBroken(play(real(STRINGS), 1, schedule), "the ports disagree");
+});
+
+// A value without a time to live has no `replacedMs`.
+Deno.test("known fault: PERSIST beside a SET without a time to live leaves the old value as a sibling", () => {
+  const schedule = `${persistBeside("SET")}; B: writes at x; C: writes at y; C: replicates to z`;
+  expectBroken(play(real(STRINGS), 1, schedule), "a value outlives its SET");
+});
+
+// The increment finds its replica's copy expired, and begins a new count. The new count wins against the old one.
+Deno.test("known fault: with two leads, an increment resets a counter that PERSIST has kept", () => {
+  const schedule = `${persistBeside("INCR")}
+    B: writes at y; B: replicates to z; time: passes; time: passes; C: writes at x`;
+  expectBroken(play(real(ANYTHING), 1, schedule), "a value is gone too early");
+});

@@ -1,0 +1,157 @@
+/**
+ * A model of writes that are re-sent (`actors/coordinator/attempts.ts` explains the rules).
+ *
+ * A client sends its write to a coordinator, which forwards it to a replica. Both may re-send. The processes are named
+ * after their path: "A" is a client, "A.2" is the coordinator of its second attempt, and "A.2.1" is the replica that
+ * gets the first attempt of this coordinator. An owner that coordinates a write forwards it to itself.
+ */
+
+import { Attempts, CLIENT_STEP, NODE_STEP } from "../../actors/coordinator/attempts.ts";
+import type { Clock } from "../../actors/objects/version_vector.ts";
+import { BACKGROUND_SPEEDS, Cluster } from "./cluster.ts";
+import type { Product } from "./product.ts";
+import { checkRead, isBlind, KINDS, type RetryCall } from "./retry_checker.ts";
+import { choose, type Model, type Process } from "./scheduler.ts";
+import { NAMES, namesIn, requestIdOf, valueOf } from "./values.ts";
+
+const CLIENTS = 4;
+/** The most attempts of one sender. */
+const ATTEMPTS = 3;
+const TICK_MS = 100;
+const NODE_LEASE_MS = TICK_MS;
+const CLIENT_LEASE_MS = 2 * TICK_MS;
+
+/** One attempt of a write, as it is sent. */
+interface Request {
+  readonly call: RetryCall;
+  /** The name of the process that receives the request. */
+  readonly name: string;
+  readonly attempt: number;
+  /** The end of the lease. Infinity for a write that needs none. */
+  readonly createBy: number;
+  readonly context: Clock;
+}
+
+/** `sloppy` is a success after a read of fewer than R replicas. `refused` has certainly created no version. */
+type Answer = "ok" | "sloppy" | "refused" | "in doubt";
+
+/** Returns the model, with the real functions or with a planted bug. */
+export function retryModel(product: Product): Model {
+  return {
+    steps: 70,
+    speeds: {
+      ...BACKGROUND_SPEEDS,
+      begins: 0.05,
+      passes: 1,
+      "re-sends": 0.5,
+      gives: 0.05,
+      skips: 0.1,
+      hears: 3,
+    },
+    start(world, random) {
+      const cluster = new Cluster(world, product, random, 3 * TICK_MS);
+      const calls: RetryCall[] = [];
+      for (const name of NAMES.slice(0, CLIENTS)) world.spawn(name, client(cluster, calls, name));
+      world.spawn("time", time(cluster));
+      return {
+        check: () =>
+          cluster.views().forEach((object, where) => checkRead(calls, cluster.show(object), where)),
+        describe: () => cluster.describe(),
+      };
+    },
+  };
+}
+
+function* time({ world }: Cluster): Process {
+  for (;;) {
+    yield () => ["passes"];
+    world.nowMs += TICK_MS;
+  }
+}
+
+/** Makes one call, and records what the client has asked and was told. */
+function* client(cluster: Cluster, calls: RetryCall[], name: string): Process {
+  const { world } = cluster;
+  const kind = yield* choose("begins", () => KINDS);
+  const call: RetryCall = { name, kind, beganAt: world.step, endedAt: Infinity, outcome: "unknown", saw: [] };
+  calls.push(call);
+  let context: Clock = [];
+  if (kind === "update") {
+    const found = yield* cluster.read();
+    const { values, goneMs } = cluster.show(found);
+    const deletes = goneMs === undefined ? [] : calls.filter((one) => one.kind === "delete");
+    call.saw = [...namesIn(values), ...deletes.map((one) => one.name)];
+    context = found.clock;
+  }
+  const request = { call, name, attempt: 0, createBy: Infinity, context };
+  const answer = yield* send(cluster, request, CLIENT_STEP, CLIENT_LEASE_MS, coordinator);
+  call.endedAt = world.step;
+  if (answer === "ok" || answer === "sloppy") call.outcome = answer;
+}
+
+/** Reads once if the write needs that, and then forwards every attempt with the same context (`put_request.ts`). */
+function* coordinator(cluster: Cluster, request: Request): Process<Answer> {
+  if (!isBlind(request.call)) return yield* send(cluster, request, NODE_STEP, NODE_LEASE_MS, replica);
+  const isShort = (yield () => ["asks a majority", "skips a silent replica"]) !== "asks a majority";
+  const found = isShort
+    ? cluster.held[yield* choose("reads", () => cluster.present())]
+    : yield* cluster.read();
+  const answer = yield* send(
+    cluster,
+    { ...request, context: found.clock },
+    NODE_STEP,
+    NODE_LEASE_MS,
+    replica,
+  );
+  return answer === "ok" && isShort ? "sloppy" : answer;
+}
+
+/** Creates the version if the lease still runs, and stores it at a second replica. */
+function* replica(cluster: Cluster, { call, name, attempt, createBy, context }: Request): Process<Answer> {
+  const node = yield* choose("arrives at", () => cluster.present());
+  yield* cluster.catchUp(node, context);
+  if (cluster.product.isLate(cluster.world.nowMs, createBy)) return "refused";
+  const value = call.kind === "delete" ? null : valueOf(call.name);
+  const object = cluster.create(node, name, { requestId: requestIdOf(call.name), attempt, context, value });
+  if (object === null) return "in doubt"; // a later attempt has already created a version
+  return (yield* cluster.replicate(node, object)) ? "ok" : "in doubt";
+}
+
+/** Sends a write until it succeeds or the sender gives up. Clients and coordinators follow the same rules. */
+function* send(
+  cluster: Cluster,
+  request: Request,
+  step: number,
+  leaseMs: number,
+  receiver: (cluster: Cluster, request: Request) => Process<Answer>,
+): Process<Answer> {
+  const { world, product } = cluster;
+  const attempts = new Attempts(request.attempt, step);
+  const answers: (Answer | undefined)[] = [];
+  const needsLease = isBlind(request.call);
+  for (;;) {
+    // The lease of a coordinator's attempt ends within the lease that the coordinator has got.
+    const createBy = needsLease ? Math.min(request.createBy, world.nowMs + leaseMs) : Infinity;
+    const attempt = attempts.begin(needsLease ? createBy : -Infinity);
+    const at = answers.push(undefined) - 1;
+    const name = `${request.name}.${at + 1}`;
+    const serve = function* (): Process {
+      answers[at] = yield* receiver(cluster, { ...request, name, attempt, createBy });
+    };
+    world.spawn(name, serve());
+    const goOn = () => {
+      if (attempts.isLeased(world.nowMs)) return [];
+      const mayResend = answers.length < ATTEMPTS && !product.isLate(world.nowMs, request.createBy);
+      return mayResend ? ["re-sends", "gives up"] : ["gives up"];
+    };
+    let next = yield () =>
+      product.answerOf(answers) ? [`hears ${product.answerOf(answers)}`, ...goOn()] : goOn();
+    if (next.startsWith("hears")) {
+      const answer = product.answerOf(answers)!;
+      if (answer === "ok" || answer === "sloppy") return answer;
+      attempts.end(answer === "refused");
+      next = yield goOn;
+    }
+    if (next === "gives up") return attempts.isInDoubt ? "in doubt" : "refused";
+  }
+}

@@ -1,0 +1,31 @@
+import { expectCaught, expectNone, RUNS } from "./expect.ts";
+import { PRODUCT, type Product } from "./product.ts";
+import { retryModel } from "./retry_model.ts";
+import { search } from "./scheduler.ts";
+
+const planted = (bug: Partial<Product>) => retryModel({ ...PRODUCT, ...bug });
+
+Deno.test("re-sent writes: none is lost, no replaced value returns, and no write is two siblings", () => {
+  expectNone(search(retryModel(PRODUCT), 3 * RUNS));
+});
+
+Deno.test("planted bug is caught: an attempt has no lease", () => {
+  expectCaught(planted({ isLate: () => false }), "an acknowledged write is lost");
+});
+
+Deno.test("planted bug is caught: a re-sent attempt has no retry marker", () => {
+  const model = planted({
+    createVersion: (held, write) => PRODUCT.createVersion(held, { ...write, attempt: 0 }),
+  });
+  expectCaught(model, "one write is two siblings");
+});
+
+Deno.test("planted bug is caught: the answer to an older attempt counts", () => {
+  const model = planted({ answerOf: (answers) => answers.find((one) => one === "ok") ?? answers.at(-1) });
+  expectCaught(model, "an acknowledged write is lost", "a replaced value returns");
+});
+
+Deno.test("planted bug is caught: merge keeps its first object if both have as many clock entries", () => {
+  const model = planted({ merge: (a, b) => a.clock.length === b.clock.length ? a : PRODUCT.merge(a, b) });
+  expectCaught(model, "merge is no join");
+});
