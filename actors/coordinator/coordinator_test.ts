@@ -415,8 +415,8 @@ Deno.test("coordinator: a request's trace shows if the request started again bec
   ref.tell("ring", { ring: { ...RING, epoch } });
   await describe();
   for (const replica of [SELF, B]) await read(replica, NOTHING);
-  for (const again of [false, true]) {
-    await put("v", { trace, again });
+  for (const attempt of [0, 256]) {
+    await put("v", { trace, attempt });
     await clock.advance(6_000);
   }
   assertEquals(spans.map(({ name, attributes: { restarts, retry } }) => [name, restarts, retry]), [
@@ -536,15 +536,10 @@ Deno.test("coordinator: the answer to a forwarded write goes to the node that fo
   await system.stop();
 });
 
-Deno.test("coordinator: if a retried write is already stored, the stored version is replicated and no second version is created", async () => {
-  const { put, read, said, system } = await begin();
-  const made = objectOf(1, 1);
-  const { requestId } = decodeObject(made).siblings[0]!;
-  await put("v", { again: true, requestId });
-  for (const replica of [SELF, B]) await read(replica, held(made));
-  await said();
-  for (const replica of [SELF, B]) await read(replica, held(made));
-  assertEquals(await said(), ["write a1", "write b2", "write c3"]);
+Deno.test("coordinator: a request id that begins like the id of a store is refused", async () => {
+  const { put, said, outcomes, system } = await begin();
+  await put("v", { requestId: "ff".padEnd(32, "1"), attempt: 256 });
+  assertEquals([await said(), outcomes], [[], ["bad-request"]]);
   await system.stop();
 });
 
@@ -675,7 +670,7 @@ Deno.test("coordinator: a write that used an outdated ring starts again when the
   assertEquals([await said(), outcomes], [[], []]);
   ref.tell("ring", { ring: { ...RING, epoch } });
   await describe();
-  assertEquals(await said(), ["read a1", "read b2", "read c3"], "the new owners may know the write already");
+  assertEquals(await said(), ["write a1", "write b2", "write c3"], "the same version, and no second one");
   await system.stop();
 });
 

@@ -8,19 +8,21 @@ interface Case {
   readonly self?: string;
   readonly standIns?: readonly string[];
   readonly tried?: readonly string[];
+  readonly heard?: readonly string[];
   readonly forwarded?: boolean;
   readonly asStandIn?: boolean;
 }
 
 function next(
-  { self = IDS[5]!, standIns = IDS.slice(4), tried = [], forwarded = false, asStandIn = false }: Case,
+  { self = IDS[5]!, standIns = IDS.slice(4), tried = [], heard = [], forwarded = false, asStandIn = false }:
+    Case,
 ) {
   const isDown = (id: string) => id === IDS[1];
   const latencies = { fastest: ([first]: readonly string[]) => first };
   const nodes = { self, isDown, latencies, now: () => 0 };
   const place = { replicas: IDS.slice(0, 2), others: [], standIns };
   const request = { forwarded, asStandIn, value: null };
-  const write = { nodes, place, request, tried, terms: { needed: 1, sloppy: true } };
+  const write = { nodes, place, request, tried, heard, terms: { needed: 1, sloppy: true } };
   return nextCoordinator(write as unknown as NewWrite);
 }
 
@@ -38,4 +40,10 @@ Deno.test("choosing a write's coordinator: a node that owns the key chooses itse
   const standIn = { forwarded: true, asStandIn: true };
   assertEquals(next({ ...standIn, tried: [IDS[5]!] }), undefined);
   assertEquals(next({ ...standIn, standIns: [] }), undefined, "this node is not a stand-in of the key");
+});
+
+Deno.test("choosing a write's coordinator: a node that has just answered the write's read comes first", () => {
+  assertEquals(next({ heard: [IDS[5]!, IDS[1]!] }), IDS[1], "although it is believed to be down");
+  assertEquals(next({ heard: [IDS[5]!] }), IDS[5], "no owner has answered");
+  assertEquals(next({ heard: [IDS[5]!, IDS[1]!], tried: [IDS[1]!] }), IDS[0]);
 });

@@ -36,6 +36,7 @@ function begin(
     silentMs: () => 0,
     patienceMs: () => 0,
     isLost: () => false,
+    whyUnsent: () => "unavailable",
     read: (node: string) => said.push(node) > 0,
     readHints: (node: string) => said.push(`hints of ${node}`) > 0,
     ...known,
@@ -150,4 +151,14 @@ Deno.test("key read: if one replica returns a large value, the other replicas ge
   assertEquals(said(), []);
   read.onSweep(1_300);
   assertEquals(said().length, 4);
+});
+
+Deno.test("key read: a read is overloaded if R replicas are there, but some of them are too busy to answer", () => {
+  const busy = begin({ sloppy: false, read: (node) => node === "a", whyUnsent: () => "overloaded" }).read;
+  assertEquals([busy.state(), busy.isOverloaded], ["impossible", true]);
+  const { read, after } = begin({ sloppy: false, needed: 3 });
+  after(REFUSED, "b");
+  assertEquals(read.isOverloaded, true);
+  read.onPeerLost("c");
+  assertEquals(read.isOverloaded, false);
 });

@@ -185,7 +185,7 @@ export class PutUnderWay {
     this.request.span?.note("coordinators", nodes.nameOf(coordinator));
     const isSelf = coordinator === nodes.self;
     this.#standsInFor = isSelf && !replicas.includes(coordinator)
-      ? replicas.find((id) => nodes.isDown(id)) ?? replicas[0]!
+      ? replicas.find((id) => nodes.isDown(id) || nodes.lost.has(id)) ?? replicas[0]!
       : null;
     const createBy = this.#isBlind && !this.request.forwarded
       ? Math.min(this.#createBy, nodes.now() + leaseMs(this.request.value?.length ?? 0, this.#late))

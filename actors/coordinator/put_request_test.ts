@@ -1,5 +1,6 @@
 import { createRing } from "../ring_manager/ring.ts";
 import { decodeSeen } from "../objects/context.ts";
+import type { ConflictPolicy } from "../objects/conflicts.ts";
 import { createVersion } from "../objects/object.ts";
 import { decodeObject, encodeObject } from "../objects/codec.ts";
 import { crc32c } from "../runtime/crc32c.ts";
@@ -11,7 +12,7 @@ import type { EncodedObject, NodeId } from "../objects/ids.ts";
 import { COORDINATOR_CORE } from "./coordinator_core.ts";
 import type { Nodes } from "./nodes.ts";
 import { Place } from "./place.ts";
-import type { PutOutcome, PutRequest } from "./coordinator_protocol.ts";
+import type { Failure, PutOutcome, PutRequest } from "./coordinator_protocol.ts";
 import { PutUnderWay } from "./put_request.ts";
 import { LOST_MS } from "./resend.ts";
 
@@ -31,6 +32,7 @@ function begin(
   more: Partial<PutRequest> = {},
   away: readonly NodeId[] = [],
   known: Known = {},
+  conflicts: ConflictPolicy = "siblings",
 ) {
   const said: string[] = [];
   const stored: EncodedObject[] = [];
@@ -73,6 +75,7 @@ function begin(
     nameOf: (node: NodeId) => node,
     isDown: () => false,
     patienceMs: () => 0,
+    whyUnsent: () => "unavailable",
     silentMs: (_: NodeId, askedAt: number) => world.now - askedAt,
     probe: (node: NodeId) => void world.probed.push(node),
     isLost: (node: NodeId, askedAt: number, patienceMs = LOST_MS) =>
@@ -111,10 +114,11 @@ function begin(
     value: null,
     context: null,
     forwarded: false,
+    deadline: 5_000,
     ...more,
   } as unknown as PutRequest;
   const r = Math.min(2, replicas.length);
-  const terms = { needed: more.w ?? 1, r, sloppy: more.sloppy ?? false };
+  const terms = { needed: more.w ?? 1, r, sloppy: more.sloppy ?? false, conflicts };
   const put = new PutUnderWay(request, terms, 1, coordinator);
   put.start();
   return { put, said, stored, created, forwarded, world };
@@ -178,26 +182,14 @@ Deno.test("put: if this node is a key's only replica, it overwrites the key with
   const { said, created } = begin([SELF], { replace: true });
   assertEquals([said, created[0]?.replace], [["createVersion"], true]);
   assertEquals(begin([OTHERS[0]!], { replace: true }).said, ["ask cd"]);
-  assertEquals(begin([SELF], { replace: true, again: true }).said, ["ask ab"]);
 });
 
 Deno.test("put: an unconditional overwrite reads the key's version vectors before it is forwarded to a replica, so that it cannot replace later writes", () => {
   const { put, said, forwarded } = begin(OTHERS, { replace: true, requestId: "56".repeat(16) });
   assertEquals([said, forwarded], [["ask cd", "ask ef"], []]);
   for (const replica of OTHERS) put.onReplicaRead(replica, { ok: true, object: object("old", 4) });
-  assertEquals(forwarded.map(({ replace, again }) => [replace, again]), [[false, false]]);
+  assertEquals(forwarded.map(({ replace, attempt }) => [replace, attempt]), [[false, 0]]);
   assertEquals(decodeSeen(forwarded[0]!.context!, KEY, CLUSTER)?.clock, [{ actor: ACTOR, counter: 4 }]);
-});
-
-Deno.test("put: a retried overwrite creates no second version if a replica has the first attempt (simulator seed 7050443)", () => {
-  const { put, said, forwarded, created, world } = begin(OTHERS, { replace: true, requestId: REQUEST, w: 2 });
-  for (const replica of OTHERS) put.onReplicaRead(replica, { ok: true, object: object("made before") });
-  assertEquals(said.slice(2), ["read cd", "read ef"]);
-  put.onReplicaRead(OTHERS[0]!, { ok: true, object: object("made before") });
-  put.onReplicaRead(OTHERS[1]!, { ok: true, object: null }); // this owner has just returned with an older disk
-  assertEquals(said.slice(4), ["write cd", "write ef"]);
-  for (const replica of OTHERS) put.onReplicaWrote(replica, KEPT);
-  assertEquals([world.outcome?.ok, forwarded, created], [true, [], []]);
 });
 
 Deno.test("put: a write that replaces all values has no context if the key has no value yet", () => {
@@ -206,61 +198,9 @@ Deno.test("put: a write that replaces all values has no context if the key has n
   assertEquals(created.map(({ context }) => context), [null]);
 });
 
-Deno.test("put: if another coordinator has already created the version, it is fetched and replicated, not created again", () => {
-  const { put, said, stored, created, world } = begin(ALL, { again: true, requestId: REQUEST, w: 2 });
-  put.onReplicaRead(SELF, { ok: true, object: null });
-  const asked = put.ticket;
-  put.onReplicaRead(OTHERS[0]!, { ok: true, object: object("written before") });
-  assertEquals(said.slice(3), ["read ab", "read cd", "read ef"]);
-  // The third replica has yet to answer the first question, without values. The new ticket keeps that answer apart
-  // from the objects that are fetched now.
-  assert(put.ticket !== asked);
-  for (const other of OTHERS) put.onReplicaRead(other, { ok: true, object: object("written before") });
-  assertEquals(said.slice(6), ["write ab", "write cd", "write ef"]);
-  assertEquals(decodeObject(stored[0]!), decodeObject(object("written before")));
-  put.onReplicaWrote(SELF, KEPT);
-  assertEquals(world.outcome, null);
-  put.onReplicaWrote(OTHERS[1]!, KEPT);
-  assert(world.outcome?.ok);
-  const seen = decodeSeen(world.outcome.context, KEY, CLUSTER)?.clock;
-  assertEquals([seen, created], [[{ actor: ACTOR, counter: 1 }], []]);
-});
-
-Deno.test("put: a retry fails and creates no second version if the only replica that stored the first attempt is unreachable", () => {
-  const { put, said, created, world } = begin(ALL, { again: true, requestId: REQUEST });
-  put.onReplicaRead(SELF, { ok: true, object: null });
-  put.onReplicaRead(OTHERS[0]!, { ok: true, object: object("written before") });
-  for (const replica of [SELF, OTHERS[1]!]) put.onReplicaRead(replica, { ok: true, object: null });
-  assertEquals(
-    [world.outcome, said.slice(6)],
-    [null, []],
-    "the replica that knows the write may still answer",
-  );
-  put.onPeerLost(OTHERS[0]!);
-  assertEquals(world.outcome, {
-    ok: false,
-    code: "quorum-unmet",
-    message: "a replica that has the write cannot be read now",
-    definite: false,
-    answered: 2,
-    needed: 2,
-  });
-  assertEquals(created, []);
-});
-
-Deno.test("put: if all other replicas are disconnected, a client's retry does not fail while the local replica may still hold the first attempt", () => {
-  const { put, said, world } = begin(ALL, { again: true, requestId: REQUEST });
-  put.onPeerLost(OTHERS[0]!);
-  put.onPeerLost(OTHERS[1]!);
-  assertEquals(world.outcome, null, "this node's own replica may hold it");
-  put.onReplicaRead(SELF, { ok: true, object: object("written before") });
-  assertEquals([world.outcome, said.slice(3)], [null, ["read ab", "read cd", "read ef"]]);
-});
-
-Deno.test("put: a retry creates a new version if no replica stores the first attempt", () => {
-  const { put, said } = begin(ALL, { again: true, requestId: "56".repeat(16) });
-  for (const replica of OTHERS) put.onReplicaRead(replica, { ok: true, object: object("another one") });
-  assertEquals(said.slice(3), ["createVersion"]);
+Deno.test("put: a re-sent write reads nothing, and the store gets the number of its attempt", () => {
+  const { said, created } = begin(ALL, { attempt: 256 });
+  assertEquals([said, created[0]!.attempt], [["createVersion"], 256]);
 });
 
 Deno.test("put: a write that replaces all values fails and changes nothing if fewer than R replicas can be read", () => {
@@ -333,7 +273,7 @@ Deno.test("put: a stand-in keeps the write for a replica that is down or refuses
   assertEquals(full.said, ["createVersion", "write cd", "write ef", "hint f0 for cd"]);
 });
 
-Deno.test("put: after a failover, the new coordinator is told that the write may already be stored", () => {
+Deno.test("put: after a failover, the attempt has a higher number if the write may already be stored", () => {
   const unavailable = { ok: false, code: "unavailable", message: "" } as const;
   const falls: Record<string, (put: PutUnderWay, world: { now: number }) => void> = {
     "it was silent": (put, world) => {
@@ -347,16 +287,16 @@ Deno.test("put: after a failover, the new coordinator is told that the write may
   for (const [what, fall] of Object.entries(falls)) {
     const { put, forwarded, world } = begin(OTHERS);
     fall(put, world);
-    assertEquals(forwarded.map(({ again }) => again), [false, true], what);
+    assertEquals(forwarded.map(({ attempt }) => attempt), [0, 2], what);
     put.onForwarded(OTHERS[1]!, { ...unavailable, definite: true });
     assertEquals(world.outcome, { ...unavailable, definite: false }, `${what}: the first may have made it`);
   }
   const here = begin(ALL);
   here.put.onCreated({ ...unavailable, definite: false });
-  assertEquals(here.forwarded.map(({ again }) => again), [true], "this node may have made it");
+  assertEquals(here.forwarded.map(({ attempt }) => attempt), [2], "this node may have made it");
   const { put, forwarded, world } = begin(OTHERS);
   put.onForwarded(OTHERS[0]!, { ...unavailable, definite: true });
-  assertEquals(forwarded.map(({ again }) => again), [false, false]);
+  assertEquals(forwarded.map(({ attempt }) => attempt), [0, 0]);
   put.onForwarded(OTHERS[1]!, { ...unavailable, definite: true });
   assertEquals(world.outcome, { ...unavailable, definite: true });
 });
@@ -416,13 +356,18 @@ Deno.test("put: a second coordinator is tried if the first has not answered for 
   assertEquals(tries(isSilent, new Uint8Array(2 ** 20)), { ms: 1_150, isProbed: true });
 });
 
-Deno.test("put: an increment or a new time of expiry is not sent to a second coordinator", () => {
-  for (const more of [{ adds: true }, { ageMs: 1 }]) {
+Deno.test("put: an increment or a write of the Redis port that is in doubt goes to no second node, and times out", () => {
+  for (const more of [{ adds: true }, { isOnce: true }]) {
     const { put, forwarded, world } = begin(OTHERS, { value: encodeUtf8("5"), ...more });
     for (world.now = 0; world.now < 4_000; world.now += 100) put.onSweep(world.now);
-    assertEquals([forwarded.length, world.outcome], [1, null]);
-    put.expire();
-    assert(world.outcome?.ok === false && !world.outcome.definite);
+    assertEquals(forwarded.length, 1);
+    assertEquals(world.outcome?.ok === false && [world.outcome.code, world.outcome.definite], [
+      "timeout",
+      false,
+    ]);
+    const refused = begin(OTHERS, more);
+    refused.put.onForwarded(OTHERS[0]!, DEFINITE);
+    assertEquals(refused.forwarded.map(({ attempt }) => attempt), [0, 0], "a refused write may go elsewhere");
   }
 });
 
@@ -484,12 +429,6 @@ Deno.test("put: every reason for which the store refuses a write has an error co
     [true, null, 0],
     "the write waits for the newer ring",
   );
-});
-
-Deno.test("put: the retry of a write without a causal context is also stored without a context", () => {
-  const { put, created } = begin(ALL, { again: true, requestId: "56".repeat(16) });
-  for (const replica of ALL.slice(1)) put.onReplicaRead(replica, { ok: true, object: object("old") });
-  assertEquals(created.map(({ context }) => context), [null]);
 });
 
 Deno.test("put: a write that replaces all values fails if the replicas do not send their version vectors within 1 s", () => {
@@ -680,4 +619,89 @@ Deno.test("put: with W = 2, a replica that has missed earlier writes waits 1 s f
   assertEquals(forwarded.length, 0);
   put.onSweep(world.now = LOST_MS);
   assertEquals(forwarded.length, 1);
+});
+
+// --- leases and sloppy sets ---------------------------------------------------------------------------------------
+
+const NO_OBJECT = { ok: true, object: null } as const;
+
+/** Begin a `set` for which all these owners have answered the read. */
+function beginSet(replicas: readonly NodeId[], more: Partial<PutRequest> = {}) {
+  const begun = begin(replicas, { replace: true, ...more });
+  for (const replica of replicas) begun.put.onReplicaRead(replica, NO_OBJECT);
+  return begun;
+}
+
+Deno.test("put: only a write that replaces unseen versions is bound by its client's lease", () => {
+  assertEquals(begin(ALL, { createBy: 160 }).created[0]!.createBy, 5_000);
+  assertEquals(beginSet(ALL, { createBy: 160 }).created[0]!.createBy, 160);
+  assertEquals(begin(ALL, { createBy: 160 }, [], {}, "last-write-wins").created[0]!.createBy, 160);
+  assertEquals(beginSet(OTHERS, { createBy: 160 }).forwarded[0]!.createBy, 160);
+  assertEquals(begin(ALL, { createBy: 160, forwarded: true }).created[0]!.createBy, 160);
+  assertEquals(begin(OTHERS, { createBy: 160 }).forwarded[0]!.createBy, undefined);
+});
+
+Deno.test("put: a set whose read ends after its lease creates no version, and says that it was late", () => {
+  const { put, created, world } = begin(ALL, { replace: true, createBy: 160 });
+  world.now = 160;
+  for (const replica of ALL) put.onReplicaRead(replica, NO_OBJECT);
+  const { code, definite, isLate } = world.outcome as Failure;
+  assertEquals([created, code, definite, isLate], [[], "overloaded", true, true]);
+});
+
+Deno.test("put: a forwarded set goes to the next owner, or fails, only after its lease has ended", () => {
+  const { put, forwarded, world } = beginSet(OTHERS);
+  const { ticket } = put;
+  put.onPeerLost(OTHERS[0]!);
+  put.onSweep(world.now = forwarded[0]!.createBy! - 1);
+  assertEquals(forwarded.length, 1);
+  put.onSweep(++world.now);
+  assertEquals(forwarded.map(({ attempt }) => attempt), [0, 2]);
+  assert(put.ticket !== ticket, "the answer to the first attempt no longer finds the write");
+  put.onForwarded(OTHERS[0]!, { ok: true, context: KEY });
+  put.onPeerLost(OTHERS[1]!);
+  put.onSweep(world.now = forwarded[1]!.createBy! - 1);
+  assertEquals(world.outcome, null);
+  put.onSweep(++world.now);
+  assertEquals((world.outcome as Failure | null)?.definite, false);
+});
+
+Deno.test("put: a node that refuses a forwarded set as late is asked again, with twice the lease", () => {
+  const { put, forwarded, world } = beginSet(OTHERS);
+  world.now = 500;
+  put.onForwarded(OTHERS[0]!, { ...DEFINITE, code: "overloaded", isLate: true });
+  assertEquals(forwarded.map(({ attempt, createBy }) => [attempt, createBy]), [[0, 400], [0, 1_300]]);
+});
+
+Deno.test("put: a forwarding node never takes an attempt number that belongs to the client", () => {
+  const { put, forwarded, world } = begin(OTHERS, { attempt: 510 });
+  put.onPeerLost(OTHERS[0]!);
+  assertEquals([forwarded.length, (world.outcome as Failure | null)?.code], [1, "timeout"]);
+});
+
+Deno.test("put: a sloppy set goes on with one owner, waits for that owner's versions, and says that it was sloppy", () => {
+  const known = { ...onlyOthersAreDown, standIns: [NEW], hintHolders: [NEW], areAllThere: false };
+  const { put, created, world } = begin(ALL, { replace: true, sloppy: true, w: 2 }, OTHERS, known);
+  put.onReplicaRead(NEW, NO_OBJECT);
+  assertEquals(created, []);
+  put.onReplicaRead(SELF, { ok: true, object: object("old", 4) });
+  assertEquals(decodeSeen(created[0]!.context!, KEY, CLUSTER)?.clock, [{ actor: ACTOR, counter: 4 }]);
+  made(put);
+  for (const node of [SELF, OTHERS[0]!]) put.onReplicaWrote(node, KEPT); // one owner is back
+  assertEquals(world.outcome?.ok && "sloppy" in world.outcome && world.outcome.sloppy, true);
+});
+
+Deno.test("put: a sloppy set changes nothing if fewer than W nodes answer, or if the owners are only busy", () => {
+  const alone = begin(ALL, { replace: true, sloppy: true, w: 2 });
+  for (const replica of OTHERS) alone.put.onPeerLost(replica);
+  const busy = begin(ALL, { replace: true, sloppy: true, w: 1 });
+  for (const replica of OTHERS) busy.put.onReplicaRead(replica, { ok: false, code: "overloaded" });
+  for (const [{ put, created, world }, code] of [[alone, "quorum-unmet"], [busy, "overloaded"]] as const) {
+    put.onReplicaRead(SELF, NO_OBJECT);
+    assertEquals([created, (world.outcome as Failure).code, (world.outcome as Failure).definite], [
+      [],
+      code,
+      true,
+    ]);
+  }
 });

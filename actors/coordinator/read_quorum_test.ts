@@ -4,9 +4,16 @@ import { encodeUtf8, toHex } from "../runtime/bytes.ts";
 import { crc32c } from "../runtime/crc32c.ts";
 import { type Clock, EMPTY_CLOCK } from "../objects/version_vector.ts";
 import { createVersion, type StoredObject } from "../objects/object.ts";
-import { includes, merge } from "../objects/merge.ts";
+import { merge } from "../objects/merge.ts";
 import { decodeObject, encodeObject } from "../objects/codec.ts";
-import { CORE, type Step, steps, stepsWithRetries, World } from "../replica_store/testing/history.ts";
+import {
+  CORE,
+  type Replica,
+  type Step,
+  steps,
+  stepsWithRetries,
+  World,
+} from "../replica_store/testing/history.ts";
 import type { ReadAnswer } from "../replica_store/key_requests.ts";
 import { type QuorumOptions, ReadQuorum } from "./read_quorum.ts";
 
@@ -62,7 +69,7 @@ const real: Make = (options) => new ReadQuorum(options);
 
 /** After every answer, the quorum must agree with a simple model: a list of the first answer of each replica. */
 function countsLikeTheTwin(make: Make) {
-  return fc.property(caseOf(steps), ({ world, needed, answers }) => {
+  return fc.property(caseOf(fc.oneof(steps, stepsWithRetries)), ({ world, needed, answers }) => {
     const quorum = make({ needed, replicas: REPLICAS });
     const first = new Map<number, Mood>();
     for (const [index, mood] of answers) {
@@ -74,7 +81,7 @@ function countsLikeTheTwin(make: Make) {
       assertEquals(quorum.enough(), good >= needed);
       assertEquals(quorum.impossible(), good + (REPLICAS.length - first.size) < needed);
       assertEquals(quorum.settled(), first.size === REPLICAS.length);
-      let known: ReadonlySet<string> = new Set();
+      let known: Replica["known"] = new Set();
       for (const [index, mood] of first) {
         if (mood === "ok" || mood === "not-whole") known = known.union(world.replicas[index]!.known);
       }
@@ -86,7 +93,7 @@ function countsLikeTheTwin(make: Make) {
 
 /**
  * After the repairs, every replica that answered holds the response, and no replica is sent an object that it already
- * holds. If the history contains retried writes, the object of a replica must include the response, but may differ.
+ * holds.
  */
 function repairsWhatIsStale(make: Make) {
   return fc.property(caseOf(fc.oneof(steps, stepsWithRetries)), ({ world, needed, answers }) => {
@@ -97,10 +104,6 @@ function repairsWhatIsStale(make: Make) {
       if (index < REPLICAS.length && !first.has(index)) first.set(index, mood);
     }
     const response = quorum.response();
-    const assertHolds = (object: StoredObject | null, what: StoredObject | null) => {
-      if (world.retried.size === 0 || object === null || what === null) assertEquals(object, what);
-      else assert(includes(object, what), "lacks something of the response");
-    };
     const repairs = new Map(quorum.repairs().map(({ replica, object }) => [replica, decodeObject(object)]));
     assertEquals(repairs.size, quorum.repairs().length);
     for (const [index, mood] of first) {
@@ -110,12 +113,12 @@ function repairsWhatIsStale(make: Make) {
       if (repair !== undefined) {
         assert(answered);
         const repaired = held === null ? repair : merge(held, repair);
-        assertHolds(repaired, response);
+        assertEquals(repaired, response);
         assert(
           held === null || toHex(encodeObject(held)) !== toHex(encodeObject(repaired)),
           "the replica had the object already",
         );
-      } else if (answered && response !== null) assertHolds(held, response);
+      } else if (answered && response !== null) assertEquals(held, response);
       repairs.delete(`n${index}`);
     }
     assertEquals(repairs.size, 0, "a replica that did not answer gets a repair");

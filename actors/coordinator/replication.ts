@@ -66,7 +66,7 @@ export class Replication {
     this.#sentAt = nodes.now();
     this.#isHopeful = nodes.areAllThere;
     for (const replica of recipients) {
-      if (nodes.isDown(replica)) this.quorum.doubt(replica);
+      if (this.#isAway(replica)) this.quorum.doubt(replica);
       if (isStored && replica === nodes.self || nodes.write(replica, this.#write)) continue;
       this.#isHopeful = false;
       this.quorum.doubt(replica);
@@ -124,6 +124,11 @@ export class Replication {
     return this.nodes.isLost(node, this.#sentAt, patienceMs) && !this.terms.patient;
   }
 
+  /** Whether a node is down, or has stopped answering although the gossiper has not noticed that yet. */
+  #isAway(node: NodeId): boolean {
+    return this.nodes.isDown(node) || this.nodes.lost.has(node) && this.#isLost(node);
+  }
+
   /**
    * Sends the object to a stand-in for each replica that is probably down and has no stand-in yet. With `impatient`, a
    * replica gets another stand-in if its first one has not answered.
@@ -132,7 +137,7 @@ export class Replication {
     const { nodes } = this;
     for (const replica of this.quorum.wanting(impatient)) {
       while (true) {
-        const standIn = this.place.nextStandIn((id) => nodes.isDown(id), replica, this.quorum.standIns());
+        const standIn = this.place.nextStandIn((id) => this.#isAway(id), replica, this.quorum.standIns());
         if (standIn === undefined) return;
         this.quorum.standIn(standIn, replica);
         this.options.span?.note("stand_ins", `${nodes.nameOf(standIn)} for ${nodes.nameOf(replica)}`);

@@ -43,7 +43,10 @@ function countsLikeTheTwin(make: Make) {
       assertEquals(failure.definite, noneKept);
       assertEquals([failure.answered, failure.needed], [good, needed]);
       assertEquals(failure.code === "timeout", !quorum.impossible());
-      if (failure.code === "overloaded" || failure.code === "ring-changing") assert(failure.definite);
+      const busy = all.filter((one) => !one.ok && one.definite && one.code === "overloaded").length;
+      const wouldDo = good + busy + (REPLICAS.length - first.size) >= needed;
+      assertEquals(failure.code === "overloaded", quorum.impossible() && wouldDo);
+      if (failure.code === "ring-changing") assert(failure.definite);
     }
   });
 }
@@ -155,7 +158,7 @@ Deno.test("write quorum: if all replicas refuse a write for the same temporary r
   assertEquals(failureOf("wrong-epoch", "ring-changing"), "ring-changing");
   assertEquals(failureOf("overloaded", "ring-changing"), "quorum-unmet");
   assertEquals(failureOf("unavailable", "unavailable"), "quorum-unmet");
-  assertEquals(failureOf("overloaded"), "quorum-unmet");
+  assertEquals(failureOf("overloaded"), "overloaded", "the other replica may still acknowledge");
 });
 
 Deno.test("write quorum: W = 0 throws an error", () => {

@@ -27,7 +27,7 @@ export interface WorldOptions {
 }
 
 /** The answer to every write. */
-const WRITTEN = { context: Uint8Array.of(8) };
+const WRITTEN = { context: Uint8Array.of(8), sloppy: false };
 
 /** Thrown by `exit`, since a test cannot end the process. */
 export class Exited extends Error {

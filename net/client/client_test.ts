@@ -1,4 +1,4 @@
-import type { GetOutcome, PutRequest } from "../../actors/coordinator/coordinator_protocol.ts";
+import type { GetOutcome, PutOutcome, PutRequest } from "../../actors/coordinator/coordinator_protocol.ts";
 import { concatBytes, encodeUtf8 } from "../../actors/runtime/bytes.ts";
 import { crc32c } from "../../actors/runtime/crc32c.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
@@ -420,4 +420,95 @@ Deno.test("over a faulty network, no write waits forever, and every acknowledged
     await simulation.complete(call.then(() => assert(store.has(`k${i}`)), () => failed++));
   }
   assert(failed < 100, `${failed} failed`);
+});
+
+// --- attempts and leases (`actors/coordinator/attempts.ts`) -----------------------------------------------------
+
+/** Let nodes record when each write arrives, and how much of its lease is left. `answer` gives their answers. */
+function recordAttempts(nodes: readonly TestNode[], simulation: Simulation, answer: () => PutOutcome | null) {
+  const attempts: { readonly attempt: number; readonly at: number; readonly leftMs: number }[] = [];
+  for (const node of nodes) {
+    node.answers.put = ({ attempt = 0, createBy }) => {
+      attempts.push({ attempt, at: simulation.now(), leftMs: createBy! - node.environment.clock.now() });
+      return answer();
+    };
+  }
+  return attempts;
+}
+
+const DONE: PutOutcome = { ok: true, context: new Uint8Array(0) };
+
+Deno.test("a write whose connection breaks is re-sent only after its lease has ended at the first node", async () => {
+  const { simulation, nodes } = await cluster(2);
+  const answers = [null, DONE];
+  const attempts = recordAttempts(nodes, simulation, () => answers.shift()!);
+  const client = await clientOf(simulation, 1, 2);
+  const set = client.set("k", "v");
+  await simulation.runFor(20);
+  simulation.killNode("n1");
+  await simulation.complete(set);
+  const [first, second] = attempts;
+  assertEquals([first!.attempt, second!.attempt], [0, 256]);
+  assert(first!.leftMs > 100 && second!.at >= first!.at + first!.leftMs, JSON.stringify(attempts));
+});
+
+Deno.test("a write that no other node takes fails only after its lease has ended", async () => {
+  const { simulation, nodes } = await cluster(1);
+  const crashed = { ok: false, code: "unavailable", message: "", definite: false } as const;
+  const attempts = recordAttempts(nodes, simulation, () => crashed);
+  const client = await clientOf(simulation, 1);
+  assertEquals((await failure(simulation, () => client.set("k", "v"))).definite, false);
+  const { at, leftMs } = attempts.at(-1)!;
+  assert(leftMs > 100 && simulation.now() >= at + leftMs);
+});
+
+Deno.test("after a write was re-sent, the answer to its first attempt does not end the call", async () => {
+  const { simulation, nodes: [a, b] } = await cluster(2);
+  answersWritesAfter(a!, 0);
+  answersWritesAfter(b!, 2_000);
+  const client = await clientOf(simulation, 1, 2);
+  await simulation.runFor(100);
+  simulation.pauseNode("n1");
+  const began = simulation.now();
+  const sets = ["k", "l"].map((key) => client.set(key, "v").then(() => simulation.now() - began));
+  await simulation.runFor(1_500);
+  simulation.resumeNode("n1");
+  const tookMs = await simulation.complete(Promise.all(sets));
+  assert(a!.heard("coordinator.put").length > 0, "the first node has answered");
+  assert(Math.min(...tookMs) >= 2_000, `${tookMs}`);
+});
+
+Deno.test("a write that is refused as late is sent again at once, with twice the lease and the same number", async () => {
+  const { simulation, nodes } = await cluster(1);
+  const late = { ok: false, code: "overloaded", message: "", definite: true, isLate: true } as const;
+  const answers = [late, late, DONE];
+  const attempts = recordAttempts(nodes, simulation, () => answers.shift()!);
+  const client = await clientOf(simulation, 1);
+  await simulation.complete(client.set("k", "v", { timeoutMs: 10_000 }));
+  assertEquals(attempts.map(({ attempt, leftMs }) => [attempt, Math.round(leftMs / 100)]), [
+    [0, 10],
+    [0, 20],
+    [0, 40],
+  ]);
+});
+
+Deno.test("the first write after minutes without traffic still has its lease", async () => {
+  const { simulation, nodes } = await cluster(2);
+  const attempts = recordAttempts(nodes, simulation, () => DONE);
+  const client = await clientOf(simulation, 1, 2);
+  await simulation.runFor(240_000);
+  await simulation.complete(client.set("k", "v"));
+  assert(attempts[0]!.leftMs > 100, `${attempts[0]!.leftMs}`);
+});
+
+Deno.test("a large write is not re-sent because its node says nothing for a few seconds", async () => {
+  const { simulation, nodes } = await cluster(2);
+  const attempts = recordAttempts(nodes, simulation, () => DONE);
+  const client = await clientOf(simulation, 1, 2);
+  simulation.pauseNode("n1");
+  const puts = ["k", "l"].map((key) => client.put(key, new Uint8Array(6 << 20), { timeoutMs: 60_000 }));
+  await simulation.runFor(4_000);
+  simulation.resumeNode("n1");
+  await simulation.complete(Promise.all(puts));
+  assertEquals(attempts.map(({ attempt }) => attempt), [0, 0]);
 });

@@ -75,7 +75,7 @@ Deno.test("a client gives up a hanging node within 250 ms, and uses it again whe
   const writing = await slowest(simulation, 20, () => client.set("k", "v"));
   assert(writing < 250, `${writing} ms`);
   const requests = nodes.flatMap((node) => node.heard("coordinator.put") as PutRequest[]);
-  assertEquals(requests.filter(({ again }) => again).length, 1, "one write was sent again");
+  assertEquals(requests.filter(({ attempt }) => attempt === 256).length, 1, "one write was sent again");
   simulation.resumeNode("n2");
   await simulation.runFor(100);
   const before = nodes[1]!.seen.length;
@@ -115,7 +115,7 @@ for (const code of ["quorum-unmet", "unavailable"] as const) {
     await slowest(simulation, 30, () => client.set("k", "v"));
     assertEquals(asked(nodes), [3, 15, 15]);
     const requests = nodes.flatMap((node) => node.heard("coordinator.put") as PutRequest[]);
-    assertEquals(requests.filter(({ again }) => again).length, 3);
+    assertEquals(requests.filter(({ attempt }) => attempt === 256).length, 3);
     await simulation.runFor(2_000);
     await slowest(simulation, 3, () => client.get("k"));
     assertEquals(asked(nodes)[0], 4, "after a while it is tried again");

@@ -43,7 +43,7 @@ Deno.test("set and delete replace all values, and put replaces only those that i
   node!.answers.put = () => DONE;
   const client = await clientOf(simulation, 1);
   const written = await simulation.complete(client.set("k", "v", { ttlMs: 5 }));
-  assertEquals(written, { context: Uint8Array.of(8) });
+  assertEquals(written, { context: Uint8Array.of(8), sloppy: false });
   await simulation.complete(client.delete("k"));
   await simulation.complete(client.delete("k", { context: CONTEXT }));
   await simulation.complete(client.put("k", "v", { context: CONTEXT }));
@@ -115,7 +115,7 @@ Deno.test("a write that fails for a temporary reason is retried with the same re
   const client = await clientOf(simulation, 1);
   await simulation.complete(client.set("k", "v"));
   const sent = writes(node!);
-  assertEquals(sent.map(({ again = false }) => again), [false, false, true, true]);
+  assertEquals(sent.map(({ attempt = 0 }) => attempt), [0, 0, 256, 512]);
   assertEquals(new Set(sent.map(({ requestId }) => requestId)).size, 1);
 });
 
@@ -144,7 +144,7 @@ Deno.test("update: if the outcome of its write is unknown, it retries the same w
   assertEquals([merges, error.code, error.definite], [1, "quorum-unmet", false]);
   assertMatch(error.message, /may have taken effect nevertheless/);
   const [first, second] = writes(node!);
-  assertEquals([first!.requestId, second!.again], [second!.requestId, true]);
+  assertEquals([first!.requestId, second!.attempt], [second!.requestId, 256]);
 });
 
 Deno.test("update: the new value expires when the last of the replaced values would have expired, unless a ttl is given", async () => {

@@ -1,0 +1,121 @@
+/** A value lives until its latest time to live has passed, whoever was away, and all ports agree on that. */
+
+import { assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import type { Client } from "../../../net/client/client.ts";
+import { RedisClient } from "../../../net/resp/testing/redis_client.ts";
+import { machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
+
+const PORT = 6379;
+const OPTIONS = { nodes: 3, node: { resp: { port: PORT } } };
+
+function redisAt({ cluster, world }: Stage, index: number): Promise<RedisClient> {
+  const host = cluster.node(index).address.split(":")[0]!;
+  return RedisClient.connect(world.environment("redis").network, { host, port: PORT });
+}
+
+/** What a native client and a Redis client read under a key. */
+async function seen(client: Client, redis: RedisClient, key: string): Promise<unknown[]> {
+  return [(await client.get(key)).texts(), await redis.ask(`GET ${key}`)];
+}
+
+const EXTENSIONS = ["PERSIST $", "EXPIRE $ 1000", "GETEX $ EX 1000", "GETEX $ PERSIST"];
+
+for (const how of ["restarted", "paused"] as const) {
+  Deno.test(`FAULTS 76: a member that was ${how} does not undo PERSIST, EXPIRE or GETEX, of strings or counters`, () =>
+    // Without anti-entropy, the expirer always sees the stale copies before they are repaired.
+    onStage({ ...OPTIONS, cores: { antiEntropy: { partnersOf: () => [] } } }, async (stage) => {
+      const { cluster, world, sleep } = stage;
+      const [client, redis] = [await cluster.connect({ to: [0] }), await redisAt(stage, 0)];
+      const keys = others(32).map((n) => `k${n}`);
+      for (const [n, key] of keys.entries()) {
+        await redis.ask(`SET ${key} ${n < 16 ? 7 : 3} EX 20`);
+        if (n >= 16) await redis.ask(`INCRBY ${key} 4`);
+      }
+      await sleep(1_000);
+      if (how === "paused") world.pauseNode(machine(2));
+      else cluster.kill(2);
+      await sleep(12_000);
+      for (const [n, key] of keys.entries()) await redis.ask(EXTENSIONS[n % 4]!.replace("$", key));
+      await sleep(60_000);
+      if (how === "paused") world.resumeNode(machine(2));
+      else await cluster.start(2);
+      await sleep(60_000);
+      for (const key of keys) {
+        assertEquals(await seen(client, redis, key), [["7"], "7"], key);
+        assertEquals(await redis.ask(`SET ${key} other NX`), null, key);
+        assertEquals(await client.increment(key), 8, key);
+      }
+    }));
+}
+
+/**
+ * Runs two commands on the key `k` so that both read it before either writes it. They go to two nodes that cannot reach
+ * each other, so that each of these believes that it orders the changes of the key.
+ */
+async function race(stage: Stage, commands: readonly [string, string]): Promise<unknown[]> {
+  const { cluster, world, sleep } = stage;
+  const owners = (await replicasOf(await cluster.connect(), "k")).slice(0, 2);
+  const connections = await Promise.all(owners.map((index) => redisAt(stage, index)));
+  world.network.partition([machine(owners[0]!)], [machine(owners[1]!)]);
+  await sleep(15_000);
+  // A node waits for a connection that it is opening. When that has just failed, it does not try again for a second.
+  while (!`${await connections[1]!.ask("SET k x NX")}`.startsWith("-TIMEOUT")) await sleep(100);
+  const third = machine(others(3, ...owners)[0]!);
+  world.pauseNode(third);
+  const answers = Promise.all(commands.map((command, at) => connections[at]!.ask(command)));
+  await sleep(300);
+  world.resumeNode(third);
+  const answered = await answers;
+  world.heal();
+  await sleep(5_000);
+  return answered;
+}
+
+for (const type of ["string", "counter"] as const) {
+  for (const commands of [["EXPIRE k 30", "EXPIRE k 300"], ["EXPIRE k 300", "EXPIRE k 30"]] as const) {
+    Deno.test(`of the concurrent commands ${commands.join(" and ")} on a ${type}, the longer time counts`, () =>
+      onStage(OPTIONS, async (stage) => {
+        const [client, redis] = [await stage.cluster.connect(), await redisAt(stage, 0)];
+        await redis.ask(type === "string" ? "SET k 7" : "INCRBY k 7");
+        assertEquals(await race(stage, commands), [1, 1]);
+        for (const waitMs of [0, 200_000]) {
+          await stage.sleep(waitMs);
+          assertEquals(await seen(client, redis, "k"), [["7"], "7"]);
+        }
+        await stage.sleep(100_000);
+        assertEquals(await seen(client, redis, "k"), [[], null]);
+      }));
+  }
+}
+
+for (const [command, answer] of [["DEL k", 1], ["SET k short PX 100", "OK"]] as const) {
+  Deno.test(`PERSIST beside ${command} does not keep the old value visible at any port`, () =>
+    onStage(OPTIONS, async (stage) => {
+      const [client, redis] = [await stage.cluster.connect(), await redisAt(stage, 0)];
+      await redis.ask("SET k v EX 1000");
+      assertEquals(await race(stage, ["PERSIST k", command]), [1, answer]);
+      for (const waitMs of [0, 60_000]) {
+        await stage.sleep(waitMs);
+        assertEquals(await seen(client, redis, "k"), [[], null]);
+      }
+    }));
+}
+
+Deno.test("a delete with an older context does not remove a value whose time to live was changed", () =>
+  onStage(OPTIONS, async (stage) => {
+    const [client, redis] = [await stage.cluster.connect(), await redisAt(stage, 0)];
+    const { context } = await client.set("k", "old");
+    await redis.pipeline(["SET k new EX 1000", "PERSIST k"]);
+    await client.delete("k", { context });
+    await stage.sleep(60_000);
+    assertEquals((await client.get("k")).texts(), ["new"]);
+  }));
+
+Deno.test("if the younger of two siblings expires, all ports show the older one", () =>
+  onStage(OPTIONS, async (stage) => {
+    const [client, redis] = [await stage.cluster.connect(), await redisAt(stage, 0)];
+    await client.put("k", "stays", { w: 3 });
+    await client.put("k", "goes", { ttlMs: 1_000 });
+    await stage.sleep(2_000);
+    assertEquals(await seen(client, redis, "k"), [["stays"], "stays"]);
+  }));
