@@ -103,7 +103,7 @@ function sessionOf(type: KeyType, away: Fault, forMs: number, random: SimulatedR
     ? [{ kind: "put", ...first }]
     : [{ kind: "put", atMs: putMs }, { kind: "expire", ...first }];
   if (type === "counter" && random.chance(0.5)) calls.push({ kind: "add", atMs: putMs });
-  // If the client is connected to the absent node, this read at the Redis port fails, and the client takes another node.
+  // If the Redis client is connected to the absent node, this read fails, and the client takes another node.
   calls.push({ kind: "get", atMs: during(0, 0.05), isCrossed: type === "counter" });
   calls.push({ kind: "expire", atMs: changeMs, ...random.pick([sliding(), { ttlMs: LONG_MS }, {}]) });
   const later = () => random.between(during(1, 1), forMs);
