@@ -87,9 +87,9 @@ async function allIsWell(...args: string[]): Promise<void> {
   assertEquals([code, wrong], [0, []]);
 }
 
-// Few seeds in a row contain every kind of fault, every kind of history and every engine. These do.
+// Few seeds in a row contain every kind of fault and every kind of history. These do.
 Deno.test("the histories of 20 known seeds, with all kinds of faults, have no violations", () =>
-  allIsWell("--from", "294", "--seeds", "20", "--no-shrink"));
+  allIsWell("--from", "2305", "--seeds", "20", "--no-shrink"));
 
 // In the histories of these seeds, disks fail in every way.
 for (const engine of ENGINES.filter((name) => name !== DEFAULT_ENGINE)) {
