@@ -15,6 +15,7 @@ import {
   type Write,
 } from "../../../actors/objects/object.ts";
 import { readStoredKey } from "../../../actors/objects/stored_key.ts";
+import { counted } from "../../../actors/objects/tally.ts";
 import { decodeTally, encodeTally } from "../../../actors/objects/tally_codec.ts";
 import type { ReplicaStoreCore } from "../../../actors/replica_store/options.ts";
 import { partitionOf } from "../../../actors/ring_manager/ring.ts";
@@ -148,16 +149,15 @@ export const TYPE_BUGS: readonly Bug[] = [
   },
   {
     name: "an increment writes the new number as a value",
-    breaks: "of two concurrent increments only one counts",
+    breaks: "an increment beside a concurrent write brings the old number back, or is lost",
     plan: COUNTING,
     plant: () =>
       store({
         createVersion: (local, write) => {
           const outcome = createVersion(local, write);
           if (!write.adds || !outcome.ok) return outcome;
-          const object = withoutHistory(outcome.object) ?? outcome.object;
-          const siblings = withSiblings(object, ({ tally: _, ...sibling }) => sibling).siblings;
-          return { ...outcome, object: { ...outcome.object, siblings } };
+          const { tally: _, ...sum } = counted(outcome.object.siblings);
+          return { ...outcome, object: { ...outcome.object, siblings: [sum] } };
         },
       }),
   },
