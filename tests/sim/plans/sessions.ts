@@ -110,11 +110,7 @@ function sessionOf(type: KeyType, away: Fault, forMs: number, random: SimulatedR
   const read = (): SessionCall => ({ kind: "get", atMs: later(), isCrossed: random.chance(0.5) });
   const visits = Array.from({ length: READS }, read);
   if (type === "counter" && random.chance(0.3)) visits.push({ kind: "add", atMs: later() });
-  // The new value expires too. Beside one that does not, the changed value stays as a sibling (`conflicts.ts`).
-  const race = random.pick<SessionCall>([{ kind: "put", atMs: changeMs, ...sliding() }, {
-    kind: "del",
-    atMs: changeMs,
-  }]);
-  if (random.chance(RACES)) visits.push(race);
+  const race = random.pick([{ kind: "put" }, { kind: "put", ...sliding() }, { kind: "del" }] as const);
+  if (random.chance(RACES)) visits.push({ ...race, atMs: changeMs });
   return { calls, visits };
 }
