@@ -64,9 +64,11 @@ const PURE = new Set([
   ...["block", "block_cache", "bloom", "cursor", "edit_codec", "index", "memtable"]
     .map((name) => `storage/lsm/${name}.ts`),
   ...["options", "pick", "table_key", "version", "write_control"].map((name) => `storage/lsm/${name}.ts`),
+  "actors/requests/coordinator_client.ts",
   "actors/requests/tickets.ts",
   "actors/runtime/address.ts",
   "net/wire/frame.ts",
+  "net/wire/sent_at.ts",
   "net/client/suggest.ts",
   "storage/engine.ts",
   "storage/engines.ts",

@@ -11,8 +11,8 @@
  *
  * The idea: each attempt has a lease (Gray and Cheriton 1989, "Leases: An Efficient Fault-Tolerant Mechanism for
  * Distributed File Cache Consistency"). A store creates no version for the attempt after the time `createBy`. The
- * sender begins the next attempt, or reports a failure, only after an answer or after this time. And it accepts only the
- * answer to its newest attempt, so the call cannot return while an attempt may still replace something. Then every
+ * sender begins the next attempt, or reports a failure, only after an answer or after this time. And it accepts only
+ * the answer to its newest attempt, so the call cannot return while an attempt may still replace something. Then every
  * version replaces only versions that were created before it, and writes cannot remove each other in a circle.
  *
  * What remains: a write that was re-sent may take effect twice, both times before its call returns. The lease assumes

@@ -106,8 +106,8 @@ export interface PutSuccess {
    */
   readonly context: Uint8Array;
   /**
-   * True if the write succeeded without a quorum of the key's owners (Dynamo, section 4.6). Reads may then miss it until
-   * the owners are back. And a value that it should have replaced may remain as a sibling.
+   * True if the write succeeded without a quorum of the key's owners (Dynamo, section 4.6). Reads may then miss it
+   * until the owners are back. And a value that it should have replaced may remain as a sibling.
    */
   readonly sloppy?: boolean;
 }
@@ -206,6 +206,13 @@ export const putBody = struct({
    * value. The new version keeps this old timestamp, so that it loses against a concurrent write of a new value.
    */
   ageMs: optional(4096, u64),
+  /**
+   * Set if `context` comes from a read of R replicas, and the write is to replace all values of the key. It is the
+   * latest write time that the read has found, or 0. The coordinator sets it for `replace`.
+   */
+  afterMs: optional(32768, u64),
+  /** For an increment: the cluster's time when its sender read the counter. Expiry is judged at this time. */
+  readMs: optional(16384, u64),
   key: sized(u16),
   /** The context that the client sent; null if it sent none. */
   context: nullable(2, "follows", sized(u32)),

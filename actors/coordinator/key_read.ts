@@ -166,7 +166,7 @@ export class KeyRead {
     return [...this.quorum.silent(), ...this.quorum.silentStandIns()].some((node) => !this.isLost(node));
   }
 
-  /** Whether R replicas could answer if none were too busy. Then the read fails as `overloaded`, and may be repeated. */
+  /** Whether R replicas could answer if none were too busy. Then the read fails as `overloaded`. */
   get isOverloaded(): boolean {
     return this.#busy > 0 &&
       this.#busy + this.quorum.possible((node) => this.isLost(node)) >= this.terms.needed;

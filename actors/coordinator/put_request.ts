@@ -27,7 +27,7 @@ import type { ConflictPolicy } from "../objects/conflicts.ts";
 import { decodeSeen, encodeContext } from "../objects/context.ts";
 import type { NodeId } from "../objects/ids.ts";
 import { seenIn, valueOf } from "../objects/object.ts";
-import { counted } from "../objects/tally.ts";
+import { ageOf, counted } from "../objects/tally.ts";
 import { covers, descends } from "../objects/version_vector.ts";
 import type { VersionAnswer, VersionRequest } from "../replica_store/store_protocol.ts";
 import type { ReadAnswer, WriteAnswer } from "../replica_store/key_requests.ts";
@@ -231,11 +231,11 @@ export class PutUnderWay {
   #createVersion(attempt: number, createBy: number, caughtUp: boolean): VersionRequest {
     const { request, ticket, place: { partition, epoch } } = this;
     const { key, value, crc32c, context, requestId, trace } = request;
-    const { replace, ttlMs, expiresMs, contentType, ageMs, adds } = request;
+    const { replace, ttlMs, expiresMs, contentType, ageMs, adds, afterMs, readMs } = request;
     // deno-fmt-ignore
     return {
       key, value, crc32c, context, requestId, trace, replace, ttlMs, expiresMs, contentType, ageMs, adds,
-      ticket, partition, epoch, attempt, createBy, caughtUp,
+      afterMs, readMs, ticket, partition, epoch, attempt, createBy, caughtUp,
     };
   }
 
@@ -377,7 +377,7 @@ export class PutUnderWay {
     const isShort = state === "impossible";
     if (isShort && sloppy && question.isAwaited) return;
     this.heard = question.heard;
-    // Without R replicas, go on only if they are away, not just busy, and enough nodes have answered to store the write.
+    // Without R replicas, go on only if they are not just busy, and enough nodes have answered to store the write.
     if (isShort && !(sloppy && !question.isOverloaded && this.heard.length >= w)) {
       const code = question.isOverloaded ? "overloaded" : "quorum-unmet";
       const { shortage: message, quorum: { answered } } = question;
@@ -388,8 +388,9 @@ export class PutUnderWay {
     } else if (request.replace) {
       const found = question.quorum.response();
       const context = found && encodeContext(seenIn(found), request.key, this.place.ring.clusterId);
-      this.request = { ...request, context: context ?? request.context, replace: false };
       this.#isUninformed = question.quorum.isSloppy;
+      const afterMs = this.#isUninformed ? undefined : Math.max(0, ...found?.siblings.map(ageOf) ?? []);
+      this.request = { ...request, context: context ?? request.context, afterMs, replace: false };
     }
     this.#tryNext();
   }

@@ -116,13 +116,14 @@ class Lead {
     const remainingMs = () => deadline - this.#now();
     const late = failure("overloaded", "too many changes of this key at the same time; try again", true);
     if (remainingMs() <= 0) return late;
+    const wallMs = this.options.wallMs();
     const read = await this.coordinator.get(key, { patient, trace, timeoutMs: remainingMs() });
     if (!read.ok) return { ...read, definite: true };
     const { context } = read;
     const current = youngest(read);
     // Without the cluster's time, this node cannot tell whether the value has expired. If it has, the changed value
     // would inherit the past expiry time and be lost.
-    if (current?.expiresMs !== undefined && this.options.wallMs() === null) {
+    if (current?.expiresMs !== undefined && wallMs === null) {
       return failure("unavailable", "this node does not know the cluster's time yet", true);
     }
     try {
@@ -130,7 +131,18 @@ class Lead {
       if (write === undefined) return { ok: true, isWritten: false, answer, sizeBytes, context };
       if (remainingMs() <= 0) return late;
       const { value, ...terms } = write;
-      const options = { ...terms, requestId, context, patient, trace, timeoutMs: remainingMs() };
+      const readMs = terms.adds && wallMs !== null ? Math.trunc(wallMs) : undefined;
+      const afterMs = terms.adds || terms.ageMs !== undefined ? undefined : current?.writtenMs ?? 0;
+      const options = {
+        ...terms,
+        readMs,
+        afterMs,
+        requestId,
+        context,
+        patient,
+        trace,
+        timeoutMs: remainingMs(),
+      };
       const written = await this.coordinator.put(key, value, options);
       if (!written.ok) return written;
       const done = { ok: true, isWritten: true, context: written.context } as const;

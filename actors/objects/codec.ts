@@ -21,9 +21,9 @@ import {
   AGED,
   EXPIRES,
   ID_BYTES,
+  OVERWRITE,
   putActor,
   putId,
-  REPLACING,
   SIBLING_BYTES,
   SIBLING_FLAGS,
   TALLIED,
@@ -78,21 +78,21 @@ function putSibling(
   at = putU64(bytes, at, sibling.wallMs);
   at = putU32(bytes, at, sibling.value.length);
   at = putId(bytes, at, sibling.requestId);
-  if (flags > TOMBSTONE) at = putOptions(bytes, at, sibling);
+  if (flags >= EXPIRES) at = putOptions(bytes, at, sibling);
   bytes.set(sibling.value, at);
   return at + sibling.value.length;
 }
 
-function flagsOf({ tombstone, replacedMs, expiresMs, contentType, ageMs, tally }: Sibling): number {
-  return (tombstone ? TOMBSTONE : 0) | (replacedMs === undefined ? 0 : REPLACING) |
+function flagsOf({ tombstone, isOverwrite, expiresMs, contentType, ageMs, tally }: Sibling): number {
+  return (tombstone ? TOMBSTONE : 0) | (isOverwrite ? OVERWRITE : 0) |
     (expiresMs === undefined ? 0 : EXPIRES) | (contentType === undefined ? 0 : TYPED) |
     (ageMs === undefined ? 0 : AGED) | (tally === undefined ? 0 : TALLIED);
 }
 
 /** Writes the optional fields of a sibling. */
 function putOptions(bytes: Uint8Array, start: number, sibling: Sibling): number {
-  const { replacedMs, expiresMs, contentType, ageMs, tally } = sibling;
-  let at = replacedMs === undefined ? start : putU64(bytes, start, replacedMs);
+  const { expiresMs, contentType, ageMs, tally } = sibling;
+  let at = start;
   if (expiresMs !== undefined) at = putU64(bytes, at, expiresMs);
   if (contentType !== undefined) {
     bytes[at++] = contentType.length;
@@ -175,8 +175,11 @@ function readSibling(reader: ObjectReader, clock: Clock, actorIndex: number): Si
   if (flags <= TOMBSTONE) {
     return { dot, requestId, tombstone, value: reader.view(valueBytes), crc32c, wallMs };
   }
+  if (flags < EXPIRES) {
+    return { dot, requestId, tombstone, value: reader.view(valueBytes), crc32c, wallMs, isOverwrite: true };
+  }
   const options = {
-    ...(flags & REPLACING && { replacedMs: reader.u64() }),
+    ...(flags & OVERWRITE && { isOverwrite: true as const }),
     ...(flags & EXPIRES && { expiresMs: reader.u64() }),
     ...(flags & TYPED && { contentType: reader.contentType() }),
     ...(flags & AGED && { ageMs: reader.u64() }),

@@ -107,7 +107,7 @@ Deno.test("object codec: the encoding keeps the time at which a sibling expires"
 Deno.test("object codec: every combination of optional fields decodes correctly, and each combination has a different hash", () => {
   const entry = { actor: A, counter: 2, total: "1.5", seenCounter: 1, seenTotal: "-3" };
   const options: Partial<Sibling> = {
-    replacedMs: 3,
+    isOverwrite: true,
     expiresMs: 5,
     contentType: "text/plain; charset=utf-8",
     ageMs: 1,

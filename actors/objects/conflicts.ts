@@ -14,7 +14,9 @@
  *  - A value that has expired, and its tombstone, hide no sibling (except as the newest one of `last-write-wins`). So
  *    a change of the expiry time that the expirer has missed keeps the value alive.
  *  - Of concurrent changes of one value's expiry time, the latest expiry time counts.
- *  - A change of the expiry time writes no new value. If a concurrent write has replaced the value, the change is void.
+ *  - A change of the expiry time writes no new value. So it is void beside a younger `set` or `delete` of all values,
+ *    which counts as coming after the change. A write with a context never voids it: its client may not have seen the
+ *    value, and the value would be lost.
  */
 
 import { type Clock, compareDots, join } from "./version_vector.ts";
@@ -102,7 +104,7 @@ function effective({ siblings }: StoredObject, nowMs: number): readonly Sibling[
 function voids(by: Sibling, change: Sibling): boolean {
   const { ageMs, tombstone, crc32c } = change;
   if (ageMs === undefined || tombstone) return false;
-  if (by.replacedMs === ageMs && ageOf(by) > ageMs) return true;
+  if (by.isOverwrite && ageOf(by) > ageMs) return true;
   return by.ageMs === ageMs && !by.tombstone && by.crc32c === crc32c && isYounger(by, change);
 }
 

@@ -30,6 +30,9 @@ function write(read: StoredObject | null, text: string | null, over: Partial<Wri
   return outcome.object;
 }
 
+/** Marks a write as a `set` or `delete` of all values. */
+const ALL = { afterMs: 0 };
+
 /** Expiry times. They are later than the times of all writes. */
 const [SOON, LATER, LATEST] = [1e9, 2e9, 3e9];
 
@@ -87,17 +90,21 @@ for (const policy of CONFLICT_POLICIES) {
 
   Deno.test(`${policy}: a PERSIST is void beside a delete of the same value, whichever came first`, () => {
     const value = write(null, "v", { expiresMs: SOON });
-    const [before, deleted, after] = [changeExpiry(value), write(value, null), changeExpiry(value)];
+    const [before, deleted, after] = [changeExpiry(value), write(value, null, ALL), changeExpiry(value)];
     for (const persisted of [before, after]) {
       assertEquals(shown(policy, merge(persisted, deleted), 0), []);
-      assertEquals(shown(policy, merge(persisted, write(deleted, null)), 0), [], "after a second delete");
+      assertEquals(
+        shown(policy, merge(persisted, write(deleted, null, ALL)), 0),
+        [],
+        "after a second delete",
+      );
       assertEquals(expiresAt(merge(persisted, deleted)), 0, "the expirer removes the void change");
     }
   });
 
   Deno.test(`${policy}: a PERSIST is void beside a SET with a time to live, also after that has expired`, () => {
     const value = write(null, "v", { expiresMs: SOON });
-    const [newer, persisted] = [write(value, "newer", { expiresMs: LATER }), changeExpiry(value)];
+    const [newer, persisted] = [write(value, "newer", { ...ALL, expiresMs: LATER }), changeExpiry(value)];
     for (const one of [newer, changeExpiry(newer, LATER)]) {
       assertEquals([0, LATER].map((nowMs) => shown(policy, merge(persisted, one), nowMs)), [["newer"], []]);
     }

@@ -30,7 +30,7 @@ function objectOf(deleted = 2): StoredObject {
 
 Deno.test("object hash: a flipped bit changes the hash, unless the bit is in a value (values have their own checksums)", () => {
   const [first] = objectOf().siblings;
-  const resent = { ...first!, dot: { actor: first!.requestId, counter: 256 }, replacedMs: 1 };
+  const resent = { ...first!, dot: { actor: first!.requestId, counter: 256 }, isOverwrite: true as const };
   const marked = merge(objectOf(), { clock: [resent.dot], siblings: [resent] });
   for (const object of [objectOf(), objectOf(4), marked, { ...marked, siblings: [] }]) {
     const record = encodeObject(object).slice();

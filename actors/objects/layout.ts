@@ -31,10 +31,10 @@ export const REQUEST_AT = 27;
 /** Bytes of a sibling without its optional fields and its value. */
 export const SIBLING_BYTES: number = REQUEST_AT + ID_BYTES;
 
-// Flags of a sibling. Each flag except `TOMBSTONE` says that an optional field follows.
+// Flags of a sibling. Each flag except the first two says that an optional field follows.
 export const TOMBSTONE = 1;
-/** Flag of a sibling: an optional field holds the time at which the youngest replaced value was written. */
-export const REPLACING = 2;
+/** Flag of a sibling: its write was to replace all values of the key. */
+export const OVERWRITE = 2;
 /** Flag of a sibling: an optional field holds the time at which the value expires. */
 export const EXPIRES = 4;
 /** Flag of a sibling: an optional field holds the content type, after its length (one byte). */
@@ -44,11 +44,10 @@ export const AGED = 16;
 /** Flag of a sibling: an optional field holds the increments of a counter, after their length (four bytes). */
 export const TALLIED = 32;
 export const TIME_BYTES = 8;
-export const SIBLING_FLAGS: number = TOMBSTONE | REPLACING | EXPIRES | TYPED | AGED | TALLIED;
+export const SIBLING_FLAGS: number = TOMBSTONE | OVERWRITE | EXPIRES | TYPED | AGED | TALLIED;
 
 /** Returns the position of a sibling's value. `at` is the position of its optional fields. */
 export function valueAt(bytes: Uint8Array, at: number, flags: number): number {
-  if (flags & REPLACING) at += TIME_BYTES;
   if (flags & EXPIRES) at += TIME_BYTES;
   if (flags & TYPED) at += 1 + bytes[at]!;
   if (flags & AGED) at += TIME_BYTES;

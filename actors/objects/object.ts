@@ -50,6 +50,7 @@ import {
   compareDots,
   counterOf,
   covers,
+  descends,
   type Dot,
   EMPTY_CLOCK,
   join,
@@ -85,10 +86,10 @@ export interface Sibling {
   /** When the value was first written. Only set if this version just changed the expiry or deleted an expired value. */
   readonly ageMs?: number;
   /**
-   * When the youngest value that this version replaced was written. Only set for a tombstone and for a value that
-   * expires. It shows that a concurrent change of that value's expiry time came too late (`conflicts.ts`).
+   * Set if the write was to replace all values of the key, and a quorum had told it which there
+   * are. It wins against a concurrent change of an older value's expiry time (`conflicts.ts`).
    */
-  readonly replacedMs?: number;
+  readonly isOverwrite?: true;
   /** The increments that are added to the value of a counter, as `tally_codec.ts` encodes them. */
   readonly tally?: Uint8Array;
 }
@@ -109,6 +110,11 @@ export interface Write extends Pick<Sibling, "dot" | "requestId" | "crc32c" | "w
   readonly context: Clock;
   /** The writer's own last write to the key. The writer has seen it, although `context` may not include it. */
   readonly own?: Dot | undefined;
+  /**
+   * Only set for an overwrite ({@link Sibling.isOverwrite}): the latest write time that its read has found, or 0. The
+   * new version gets a later one.
+   */
+  readonly afterMs?: number | undefined;
   /** For a counter, the encoded increments that the writer had seen. This write removes them from the counter's sum. */
   readonly tally?: Uint8Array | undefined;
   /** The value, or null to delete the key. The value is not copied. */
@@ -128,7 +134,7 @@ export interface Write extends Pick<Sibling, "dot" | "requestId" | "crc32c" | "w
    * and replaces exactly the versions that the replica holds.
    */
   readonly adds?: boolean | undefined;
-  /** The current time, as the cluster's members agree on it. Used to check whether a counter has expired. */
+  /** For an increment: the cluster's time when its sender read the counter. Expiry is judged at this time. */
   readonly nowMs?: number | undefined;
 }
 
@@ -189,14 +195,18 @@ export function createVersion(local: StoredObject | null, write: Write): Version
     return { ok: false, code: "superseded", message };
   }
   const named = nameAttempt(write, known);
-  // A change of the expiry time comes after its value, even if this replica lacks the value and its clock is behind.
+  // The version comes after the values that its writer has read, even if this replica lacks them and its clock is slow.
+  const readMs = write.ageMs ?? write.afterMs ?? -1;
   const wallMs = Math.min(
     Number.MAX_SAFE_INTEGER,
-    Math.max(0, Math.trunc(write.wallMs), 1 + newestOf(siblings), 1 + (write.ageMs ?? -1)),
+    Math.max(0, Math.trunc(write.wallMs), 1 + newestOf(siblings), 1 + readMs),
   );
   // A counter's new version copies the increments of the versions that it replaces. So it may replace only versions
   // that this replica holds. Replacing a version that is stored elsewhere would lose that version's increments.
-  const isCount = write.adds || write.ageMs !== undefined && write.value !== null && siblings.some(hasTally);
+  // A replica that lacks versions of the context changes a counter's expiry time by writing the sum as a plain value.
+  const isCount = write.adds ||
+    write.ageMs !== undefined && write.value !== null && siblings.some(hasTally) &&
+      descends(held.clock, write.context);
   const count = isCount ? countedVersionOf(siblings, named, wallMs) : null;
   if (count === "not-a-number") {
     const message = "the value is not a number, or the sum would be too large";
@@ -212,7 +222,7 @@ export function createVersion(local: StoredObject | null, write: Write): Version
     isAbandoned(clock, one)
   );
   const version = count ??
-    versionOf(named, tallyAfter(gone, write, wallMs), wallMs, replacedMsOf(gone, write));
+    versionOf(named, tallyAfter(gone, write, wallMs), wallMs, isOverwrite(write, gone));
   const object: StoredObject = {
     clock,
     siblings: gone.length === siblings.length
@@ -248,16 +258,10 @@ function nameAttempt(write: Write, known: Clock): Write {
   return { ...write, dot: { actor: requestId, counter: attempt } };
 }
 
-/** Computes {@link Sibling.replacedMs} for the version of a write that replaces the siblings `gone`. */
-function replacedMsOf(gone: readonly Sibling[], { value, expiresMs, ageMs }: Write): number | undefined {
-  if (value !== null && expiresMs === undefined) return undefined;
-  let latestMs = -1;
-  for (const one of gone) {
-    // A change of the expiry time replaces no value, and a client's tombstone is no value. Both pass the time on.
-    const isPassedOn = ageMs !== undefined || one.tombstone && one.expiresMs === undefined;
-    latestMs = Math.max(latestMs, isPassedOn ? one.replacedMs ?? -1 : ageOf(one));
-  }
-  return latestMs < 0 ? undefined : latestMs;
+/** Whether a write makes an overwrite. A change of the expiry time does. An expiry keeps what its value was. */
+function isOverwrite({ value, ageMs, afterMs }: Write, gone: readonly Sibling[]): boolean {
+  if (ageMs === undefined) return afterMs !== undefined;
+  return value !== null || gone.some((one) => one.isOverwrite && ageOf(one) === ageMs);
 }
 
 /** Whether a client has seen this sibling. */
@@ -356,9 +360,8 @@ export function verifyValues(object: StoredObject): boolean {
 /** The size of the object's encoding (`codec.ts`) in bytes. */
 export function sizeBytes(object: StoredObject): number {
   let size = OBJECT_BYTES + CLOCK_ENTRY_BYTES * object.clock.length;
-  for (const { value, expiresMs, contentType, ageMs, replacedMs, tally } of object.siblings) {
+  for (const { value, expiresMs, contentType, ageMs, tally } of object.siblings) {
     size += SIBLING_BYTES + value.length;
-    if (replacedMs !== undefined) size += TIME_BYTES;
     if (expiresMs !== undefined) size += TIME_BYTES;
     if (contentType !== undefined) size += 1 + contentType.length;
     if (ageMs !== undefined) size += TIME_BYTES;

@@ -18,6 +18,7 @@ import {
   FLAGS_AT,
   ID_BYTES,
   LENGTH_AT,
+  OVERWRITE,
   SIBLING_BYTES,
   TIME_AT,
   VERSION,
@@ -33,7 +34,7 @@ export function isSimple(record: EncodedObject, long: number = LONG): boolean {
   const valueAt = at + SIBLING_BYTES;
   if (
     record[0] !== VERSION || valueAt + u32At(record, at + LENGTH_AT) !== record.length ||
-    u32At(record, clockEnd) !== 1 || record[at + FLAGS_AT] !== 0 || u16At(record, 1) >= long
+    u32At(record, clockEnd) !== 1 || (record[at + FLAGS_AT]! & ~OVERWRITE) !== 0 || u16At(record, 1) >= long
   ) return false;
   for (let entry = CLOCK_AT; entry < clockEnd; entry += CLOCK_ENTRY_BYTES) {
     if (!isCounter(u64At(record, entry + ID_BYTES))) return false;
@@ -64,7 +65,7 @@ export function replaces(newer: EncodedObject, older: EncodedObject): boolean {
   const olderEnd = CLOCK_AT + CLOCK_ENTRY_BYTES * u16At(older, 1);
   const olderAt = olderEnd + 4;
   if (
-    older[0] !== VERSION || u32At(older, olderEnd) !== 1 || older[olderAt + FLAGS_AT] !== 0 ||
+    older[0] !== VERSION || u32At(older, olderEnd) !== 1 || (older[olderAt + FLAGS_AT]! & ~OVERWRITE) !== 0 ||
     olderAt + SIBLING_BYTES + u32At(older, olderAt + LENGTH_AT) !== older.length
   ) return false;
   const writerAt = CLOCK_AT + CLOCK_ENTRY_BYTES * u16At(newer, newerEnd + 4);

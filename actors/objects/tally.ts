@@ -68,7 +68,7 @@ export function counted(siblings: readonly Sibling[], nowMs = -Infinity): Siblin
   const counter = counterAt(siblings, nowMs);
   const { wallMs } = counter;
   const { ageMs: _, ...base } = counter.base!;
-  const sum = counter.entries.some(isOpen) ? sumOf(counter) : null;
+  const sum = counter.entries.some(isOpen) && !hasExpired(base, -Infinity) ? sumOf(counter) : null;
   if (sum === null) return { ...base, wallMs };
   const value = encodeUtf8(decimalOf(sum));
   return { ...base, tombstone: false, value, crc32c: crc32c(value), wallMs };
@@ -77,8 +77,8 @@ export function counted(siblings: readonly Sibling[], nowMs = -Infinity): Siblin
 /** Returns a counter's state at `nowMs`. If its base value has expired, only increments after the expiry count. */
 function counterAt(siblings: readonly Sibling[], nowMs: number): Counter {
   const counter = counterOf(siblings);
-  const expiredMs = counter.base?.expiresMs ?? Infinity;
-  if (expiredMs > nowMs) return counter;
+  if (!hasExpired(counter.base, nowMs)) return counter;
+  const expiredMs = counter.base!.expiresMs!;
   const later = siblings.filter((one) =>
     hasTally(one) && !one.tombstone && one.wallMs > expiredMs && (one.expiresMs ?? Infinity) > one.wallMs
   );
@@ -90,6 +90,11 @@ function counterAt(siblings: readonly Sibling[], nowMs: number): Counter {
   return { ...counter, base, changedMs: Math.max(counter.changedMs, expiredMs) + 1, entries };
 }
 
+/** Whether a counter's base value has expired at `nowMs`. The tombstone of an expired value has at any time. */
+function hasExpired(base: Pick<Sibling, "tombstone" | "expiresMs"> | null, nowMs: number): boolean {
+  return base?.expiresMs !== undefined && (base.tombstone || base.expiresMs <= nowMs);
+}
+
 /** Combines the siblings of a counter, and the increments in the client's context (`seen`), into one state. */
 function counterOf(siblings: readonly Sibling[], seen?: Uint8Array): Counter {
   const tallies = seen === undefined ? [] : [decodeTally(seen)];
@@ -97,11 +102,9 @@ function counterOf(siblings: readonly Sibling[], seen?: Uint8Array): Counter {
   let [changedMs, wallMs] = [0, 0];
   for (const sibling of siblings) {
     wallMs = Math.max(wallMs, sibling.wallMs);
-    const isOutlived = siblings.some((other) => outlives(other, sibling));
-    if (isOutlived && sibling.tombstone) continue; // the value has not expired, so its increments still count
     const tally = sibling.tally === undefined ? null : decodeTally(sibling.tally);
     if (tally !== null) tallies.push(tally);
-    if (isOutlived) continue;
+    if (siblings.some((other) => outlives(other, sibling))) continue;
     const changed = changeOf(sibling, tally);
     if (base === null || isYounger(sibling, changed, base, changedMs)) [base, changedMs] = [sibling, changed];
   }
@@ -182,7 +185,7 @@ export function versionOf(
   { dot, requestId, value, crc32c, expiresMs, contentType, ageMs }: Omit<Write, "context" | "wallMs">,
   tally: Uint8Array | undefined,
   wallMs: number,
-  replacedMs?: number,
+  isOverwrite = false,
 ): Sibling {
   const version: { -readonly [Field in keyof Sibling]: Sibling[Field] } = {
     dot,
@@ -195,7 +198,7 @@ export function versionOf(
   if (expiresMs !== undefined) version.expiresMs = Math.max(0, Math.trunc(expiresMs));
   if (contentType !== undefined) version.contentType = contentType;
   if (ageMs !== undefined && ageMs < wallMs) version.ageMs = ageMs;
-  if (replacedMs !== undefined) version.replacedMs = replacedMs;
+  if (isOverwrite) version.isOverwrite = true;
   if (tally !== undefined) version.tally = tally;
   return version;
 }
@@ -214,11 +217,11 @@ export function countedVersionOf(
   const ageMs = base === null ? 0 : ageOf(base);
   if (!adds) {
     // The sender has found the counter alive at R replicas. That counts, even if the old time has passed since.
-    if (base!.tombstone && !counter.entries.some(isOpen)) return null;
+    if (hasExpired(base, -Infinity) || base!.tombstone && !counter.entries.some(isOpen)) return null;
     const tally = tallyOf(wallMs, counter.entries);
     return versionOf({ ...valueIn(counter), ageMs, expiresMs, dot, requestId }, tally, wallMs);
   }
-  if ((base?.expiresMs ?? Infinity) <= nowMs) {
+  if (hasExpired(base, nowMs)) {
     const changedMs = Math.max(wallMs, base!.expiresMs! + 1);
     counter = { ...counter, base: null, changedMs, entries: allSeen(counter) };
   }
@@ -258,15 +261,17 @@ export function seenTally(
   return tallyOf(changedMs, allSeen(counterOf(siblings, seen)));
 }
 
-/** Encodes a tally, which is never empty. There are no entries if only an outlived tombstone had a tally. */
+/** Encodes a tally, which is never empty. Returns undefined if there are no entries. */
 function tallyOf(changedMs: number, entries: readonly TallyEntry[]): Uint8Array | undefined {
   return entries.length === 0 ? undefined : encodeTally({ changedMs, entries });
 }
 
 /** Returns the list of increments for the version that a set, a delete or an expiry creates in place of `gone`. */
 export function tallyAfter(gone: readonly Sibling[], write: Write, wallMs: number): Uint8Array | undefined {
-  const isExpiry = write.value === null && write.ageMs !== undefined;
-  return seenTally(gone, isExpiry ? counterOf(gone).changedMs : wallMs, write.tally);
+  if (write.value !== null || write.ageMs === undefined) return seenTally(gone, wallMs, write.tally);
+  // An expiry resets no increment, because a concurrent change of the expiry time may keep the counter alive.
+  const { changedMs, entries } = counterOf(gone);
+  return tallyOf(changedMs, entries);
 }
 
 function allSeen(counter: Counter): TallyEntry[] {

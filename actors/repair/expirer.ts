@@ -6,8 +6,8 @@
  * value, and no version that the copy lacks. Otherwise read repair updates the copy, and the store judges it again.
  *
  * The expirer sends the same delete as a client that has read the expired values, so a concurrent write stays, and so
- * does a concurrent change of the expiry time. The tombstone gets the write time and the expiry time of the value. These
- * mark it as the remains of an expired value, which hide no later change (`actors/objects/conflicts.ts`).
+ * does a concurrent change of the expiry time. The tombstone gets the write time and the expiry time of the value.
+ * These mark it as the remains of an expired value, which hide no later change (`actors/objects/conflicts.ts`).
  */
 
 import type { GetSuccess, OriginProtocol } from "../coordinator/coordinator_protocol.ts";

@@ -92,6 +92,10 @@ export interface VersionRequest extends Placement, Traced {
   readonly ageMs?: number | undefined;
   /** Whether the write is an increment. Then `value` is the amount, as decimal text. */
   readonly adds?: boolean | undefined;
+  /** Set if the write is to replace all values: the latest write time that its read of R replicas has found. */
+  readonly afterMs?: number | undefined;
+  /** For an increment: the cluster's time when its sender read the counter; undefined if it was unknown. */
+  readonly readMs?: number | undefined;
   /** All retries of the client's write have the same id. */
   readonly requestId: RequestId;
   /** The number of this attempt; 0 unless an earlier attempt may have created a version. */

@@ -104,7 +104,7 @@ export class VersionCreator {
   ): void | Promise<void> {
     const { core, store, clock, node, conflicts, onDamaged } = this.options;
     const { dots } = store;
-    const { partition, requestId, attempt, ticket, span, adds, ageMs } = body;
+    const { partition, requestId, attempt, ticket, span, adds, ageMs, readMs } = body;
     const held = local === null ? null : store.decode(local);
     const seen = body.replace && held !== null ? seenIn(held) : given;
     const { clock: context, own } = seen;
@@ -117,14 +117,14 @@ export class VersionCreator {
     if (isBehind && !body.caughtUp) {
       return this.#refuse(body, "behind", "the local replica lacks writes that the context includes");
     }
-    // An increment begins a new count if this copy has expired. But the copy may lack a change of the expiry time.
-    if (isBehind && adds && held?.siblings.some(canExpire)) {
-      return this.#refuse(body, "unavailable", "this node's copy of the counter is not up to date");
+    // This copy of a counter may lack a change of its expiry time, or increments that its tombstone must keep.
+    const isExpiry = ageMs !== undefined && body.value === null;
+    if (isBehind && (isExpiry || adds && held?.siblings.some(canExpire))) {
+      return this.#refuse(body, "unavailable", "this node's copy of the key is not up to date");
     }
     const expiresMs = this.#expiryOf(body);
-    const nowMs = adds || ageMs !== undefined ? this.options.wallMs() : undefined;
-    // Refuse the write if this node lacks the cluster's time and so cannot tell whether the counter has expired.
-    const mayHaveExpired = nowMs === null && held?.siblings.some(canExpire);
+    // Refuse an increment if its sender lacked the cluster's time, and so cannot tell whether the counter has expired.
+    const mayHaveExpired = adds && readMs === undefined && held?.siblings.some(canExpire);
     if (expiresMs === null || mayHaveExpired) {
       return this.#refuse(body, "unavailable", "this node does not know the cluster's time yet");
     }
@@ -133,6 +133,7 @@ export class VersionCreator {
     const created = core.createVersion(held, {
       context: replacedBy(policy, context, held),
       own,
+      afterMs: body.replace ? 0 : body.afterMs,
       tally: seen.tally,
       value: body.value,
       crc32c: body.crc32c,
@@ -143,7 +144,7 @@ export class VersionCreator {
       contentType: body.contentType,
       ageMs,
       adds,
-      nowMs: nowMs ?? undefined,
+      nowMs: readMs,
       dot: dots.next(),
     });
     if (!created.ok) {

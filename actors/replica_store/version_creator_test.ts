@@ -186,7 +186,7 @@ Deno.test("version creator: under last-write-wins, expiry and PERSIST replace no
 
 Deno.test("version creator: a stale copy of a counter that can expire takes no increment", async () => {
   const one = encodeUtf8("1");
-  const increment = { value: one, crc32c: crc32c(one), adds: true, caughtUp: true };
+  const increment = { value: one, crc32c: crc32c(one), adds: true, readMs: 1, caughtUp: true };
   const { written: [counter] } = await createAt(null, {
     ...increment,
     adds: false,
@@ -219,14 +219,14 @@ Deno.test("version creator: an overwrite replaces all values of the key, and als
   }
 });
 
-Deno.test("version creator: only increments and changes of an expiry time are given the current cluster time", async () => {
+Deno.test("version creator: an increment judges expiry at the time of its sender's read, and not when it arrives", async () => {
   const times: (number | undefined)[] = [];
   const createVersion: typeof createObject = (local, write) => {
     times.push(write.nowMs);
     return createObject(local, write);
   };
-  for (const write of [{ adds: true }, { ageMs: 5 }, {}]) {
+  for (const write of [{ adds: true, readMs: 1_500 }, {}]) {
     await createAt(null, write, { core: { createVersion, decodeSeen } });
   }
-  assertEquals(times, [2_000, 2_000, undefined]);
+  assertEquals(times, [1_500, undefined]);
 });

@@ -26,7 +26,16 @@ export interface GetTerms extends Pick<GetRequest, "sloppy" | "patient" | "trace
 }
 
 /** The fields of a write that a caller can choose. */
-type Chosen = "w" | "replace" | "ttlMs" | "expiresMs" | "contentType" | "ageMs" | "adds";
+type Chosen =
+  | "w"
+  | "replace"
+  | "ttlMs"
+  | "expiresMs"
+  | "contentType"
+  | "ageMs"
+  | "adds"
+  | "afterMs"
+  | "readMs";
 
 export interface PutTerms extends Omit<GetTerms, "r">, Partial<Pick<PutRequest, Chosen>> {
   /** The causal context from an earlier read or write. This write replaces the versions that the context covers. */
@@ -113,6 +122,8 @@ export class CoordinatorClient {
       contentType: terms.contentType,
       ageMs: terms.ageMs,
       adds: terms.adds,
+      afterMs: terms.afterMs,
+      readMs: terms.readMs,
       requestId: terms.requestId ?? this.requestId(),
       forwarded: false,
       origin: this.context.self.address,

@@ -97,9 +97,8 @@ export class Client implements AsyncDisposable {
 
   /**
    * Write a key. The new value replaces every write that was acknowledged before. If two clients set a key at the same
-   * time, both values stay as siblings, and `get` shows the youngest as its `value`. With sloppy quorums, which are the
-   * default, the write goes on while most owners of the key are down, and the result says so. An older value may then
-   * remain as a sibling. If the client has to re-send the write, it may take effect twice before the call returns.
+   * time, both values stay as siblings, and `get` shows the youngest as its `value`. If most owners of the key are down,
+   * the write goes on, and its result is `sloppy`. A re-sent write may take effect twice before the call returns.
    */
   async set(key: Bytes, value: Bytes, options: SetOptions = {}): Promise<Written> {
     checkOptions("set", options);

@@ -41,8 +41,8 @@ export class Retries extends Attempts {
   }
 
   /**
-   * The length of the next lease, in milliseconds. A large value adds the time to carry it, but at most half of the time
-   * that the call has left. So another node can still be tried.
+   * The length of the next lease, in milliseconds. A large value adds the time to carry it, but at most half of the
+   * time that the call has left. So another node can still be tried.
    */
   leaseMs(patienceMs: number, remainingMs: number): number {
     return this.#factor * (patienceMs + Math.min(carryMs(this.valueBytes), remainingMs / 2));

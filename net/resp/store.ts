@@ -93,10 +93,11 @@ export function replace(
 export async function remove(client: Session, key: Uint8Array): Promise<boolean> {
   const { server, user } = client;
   const found = resultOf(await server.requests.get(user, storedKeyOf(key)));
-  const exists = youngest(found) !== null;
-  const { context } = found;
-  if (exists) await written(client, server.requests.put(user, storedKeyOf(key), null, { context }));
-  return exists;
+  const current = youngest(found);
+  if (current === null) return false;
+  const terms = { context: found.context, afterMs: current.writtenMs };
+  await written(client, server.requests.put(user, storedKeyOf(key), null, terms));
+  return true;
 }
 
 /** Run a read-modify-write on a key, such as an increment or a conditional write; see `actors/lead/lead.ts`. */

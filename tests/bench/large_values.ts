@@ -11,7 +11,7 @@ const LOADS = [
   { clients: 64, verbs: ["put", "set"] },
 ] as const;
 
-/** Runs each load on a new cluster of three nodes. A call has `timeoutS` seconds, and is repeated after `overloaded`. */
+/** Runs each load on three new nodes. A call has `timeoutS` seconds, and is repeated after `overloaded`. */
 export async function largeValues(timeoutS: number): Promise<void> {
   const value = new Uint8Array(LIMITS.valueBytes);
   for (let at = 0; at < value.length; at += 65_536) crypto.getRandomValues(value.subarray(at, at + 65_536));

@@ -176,7 +176,7 @@ function textOf({ siblings, clock }: StoredObject): string {
     counter;
   const siblingText = (one: Sibling) => {
     const value = one.tombstone ? "tombstone" : namesIn([one]).join("") + (hasTally(one) ? "+tally" : "");
-    const fields = (["wallMs", "ageMs", "expiresMs", "replacedMs"] as const).filter((field) => field in one);
+    const fields = (["wallMs", "ageMs", "expiresMs", "isOverwrite"] as const).filter((field) => field in one);
     return [`${value}@${dotText(one.dot)}`, ...fields.map((field) => `${field}=${one[field]}`)].join(" ");
   };
   return `{${siblings.map(siblingText).join(", ")} | ${clock.map(dotText).join(" ")}}`;

@@ -111,6 +111,12 @@ export class ExpiryChecker {
     // A change writes no new value, so it is void if its value is replaced.
     const writers = isChange(call) ? this.calls.filter(({ name }) => call.saw.includes(name)) : [];
     if (isOverwrite(by) && writers.some(({ wroteAt }) => by.readAt > wroteAt)) return true;
+    // A SET or DEL may count as coming after a change, and after the changed value, if it overlaps that write.
+    const isChanged = this.calls.some((one) =>
+      isChange(one) && one.wroteAt < Infinity && isIn(one, [call.name])
+    );
+    const changed = isChanged ? [call] : writers;
+    if (isOverwrite(by) && changed.some((one) => one !== by && by.endedAt > one.beganAt)) return true;
     if (!this.hasCounters) return false;
     // A counter has only one value, and its changes apply to whatever the replica holds when the put arrives.
     return isChange(by) && isChange(call) && by.saw.some((name) => call.saw.includes(name))

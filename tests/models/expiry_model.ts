@@ -27,7 +27,7 @@ const SECOND_MS = 1_000;
 export type Command = "SET" | `SET EX ${number}` | "DEL" | `EXPIRE ${number}` | "PERSIST" | "INCR";
 
 /** The part of a write that a command or the expirer decides. */
-type Terms = Pick<Write, "value" | "expiresMs" | "ageMs" | "adds">;
+type Terms = Pick<Write, "value" | "expiresMs" | "ageMs" | "adds" | "nowMs" | "afterMs">;
 
 /** What the clients of a run may do. */
 export interface Workload {
@@ -102,8 +102,17 @@ function* client(
   call.saw = current === null ? [] : namesIn([current]);
   const terms = termsOf(call, expiresMs, current);
   if (terms !== undefined) {
+    const afterMs = kind === "SET"
+      ? Math.max(0, ...found.siblings.map(ageOf))
+      : kind === "DEL"
+      ? current!.writtenMs
+      : undefined;
     const node = yield* choose("writes at", () => cluster.present());
-    const object = yield* create(cluster, node, name, requestIdOf(name), seenIn(found), terms);
+    const object = yield* create(cluster, node, name, requestIdOf(name), seenIn(found), {
+      ...terms,
+      nowMs: beganMs,
+      afterMs,
+    });
     if (object !== null) {
       call.wroteAt = world.step;
       if (yield* cluster.replicate(node, object)) call.endedAt = world.step;
@@ -141,8 +150,9 @@ function* create(
   yield* cluster.catchUp(node, context);
   const { clock, siblings } = cluster.held[node];
   // A stale copy of a counter may lack a change of the expiry time, so `version_creator.ts` refuses the increment.
-  if (terms.adds && !descends(clock, context) && siblings.some(canExpire)) return null;
-  return cluster.create(node, name, { ...terms, requestId, context, tally, nowMs: cluster.world.nowMs });
+  const isExpiry = terms.value === null && terms.ageMs !== undefined;
+  if (!descends(clock, context) && (isExpiry || terms.adds && siblings.some(canExpire))) return null;
+  return cluster.create(node, name, { ...terms, requestId, context, tally });
 }
 
 /** Deletes the copy of `node` when it has expired (`actors/replica_store/expiry.ts`, `actors/repair/expirer.ts`). */

@@ -32,17 +32,12 @@ Deno.test("a counter with one lead keeps all increments until its latest acknowl
   expectNone(search(real(COUNTER), RUNS));
 });
 
-// The product breaks these rules in the next two workloads. The tests "known fault" below show how. When a fault is
-// mended, its test fails: then remove its rules from these lists.
-const BESIDE_AN_OVERWRITE = ["the ports disagree", "a value outlives its DEL", "a value outlives its SET"];
-const WITH_TWO_LEADS = ["a value is gone too early", "an increment is lost"];
-
-Deno.test("changes of the time to live beside SET and DEL lose no value", () => {
-  expectNone(search(real(STRINGS), RUNS, BESIDE_AN_OVERWRITE));
+Deno.test("changes of the time to live beside SET and DEL follow all rules", () => {
+  expectNone(search(real(STRINGS), RUNS));
 });
 
 Deno.test("with counters, two leads and all commands, merge is a join and nothing counts twice", () => {
-  expectNone(search(real(ANYTHING), RUNS, [...BESIDE_AN_OVERWRITE, ...WITH_TWO_LEADS]));
+  expectNone(search(real(ANYTHING), RUNS));
 });
 
 // --- planted bugs ----------------------------------------------------------------------------------------------------
@@ -85,18 +80,23 @@ const STORED = "A: begins SET EX 2; A: reads x; A: reads y; A: writes at x; A: r
 const persistBeside = (command: Command) =>
   `${STORED}; B: begins PERSIST; B: reads x; B: reads y; C: begins ${command}; C: reads x; C: reads y`;
 
-Deno.test("PERSIST beside DEL or SET EX leaves no old value, if the overwrite meets that value at its replica", () => {
+Deno.test("PERSIST beside DEL or SET leaves no old value, at whichever replica the two meet", () => {
   const forgetful: Product["createVersion"] = (held, write) => {
     const outcome = PRODUCT.createVersion(held, write);
     if (!outcome.ok) return outcome;
-    const siblings = outcome.object.siblings.map(({ replacedMs: _, ...rest }) => rest);
+    const siblings = outcome.object.siblings.map(({ isOverwrite: _, ...rest }) => rest);
     return { ...outcome, object: { ...outcome.object, siblings } };
   };
-  for (const command of ["DEL", "SET EX 3"] as const) {
+  for (const [command, node] of [["DEL", "x"], ["DEL", "y"], ["SET EX 3", "x"], ["SET", "y"]] as const) {
     const schedule = `${persistBeside(command)}
-      B: writes at x; C: writes at y; B: replicates to z; C: replicates to z`;
+      B: writes at x; C: writes at ${node}; B: replicates to z; C: replicates to z`;
     expectNone(play(real(STRINGS), 1, schedule));
-    expectBroken(play(planted({ createVersion: forgetful }, STRINGS), 1, schedule), ...BESIDE_AN_OVERWRITE);
+    expectBroken(
+      play(planted({ createVersion: forgetful }, STRINGS), 1, schedule),
+      "the ports disagree",
+      "a value outlives its DEL",
+      "a value outlives its SET",
+    );
   }
 });
 
@@ -117,23 +117,8 @@ Deno.test("a counter stays readable if only its outlived tombstone has a tally",
   expectNone(play(real(ANYTHING), 1, schedule));
 });
 
-// --- known faults ----------------------------------------------------------------------------------------------------
-
-// `createVersion` computes `replacedMs` from the siblings that it removes. Here PERSIST has already removed the value.
-Deno.test("known fault: native clients still read a value if PERSIST reaches the replica just before DEL", () => {
-  const schedule = `${persistBeside("DEL")}; B: writes at x; C: writes at x`;
-  expectBroken(play(real(STRINGS), 1, schedule), "the ports disagree");
-});
-
-// A value without a time to live has no `replacedMs`.
-Deno.test("known fault: PERSIST beside a SET without a time to live leaves the old value as a sibling", () => {
-  const schedule = `${persistBeside("SET")}; B: writes at x; C: writes at y; C: replicates to z`;
-  expectBroken(play(real(STRINGS), 1, schedule), "a value outlives its SET");
-});
-
-// The increment finds its replica's copy expired, and begins a new count. The new count wins against the old one.
-Deno.test("known fault: with two leads, an increment resets a counter that PERSIST has kept", () => {
+Deno.test("with two leads, an increment does not reset a counter that PERSIST has kept", () => {
   const schedule = `${persistBeside("INCR")}
     B: writes at y; B: replicates to z; time: passes; time: passes; C: writes at x`;
-  expectBroken(play(real(ANYTHING), 1, schedule), "a value is gone too early");
+  expectNone(play(real(ANYTHING), 1, schedule));
 });
