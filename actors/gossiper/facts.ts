@@ -7,6 +7,7 @@ import {
   type LaidOut,
   name,
   noneAs,
+  option,
   sentence,
   struct,
   u16,
@@ -73,6 +74,9 @@ export type Place = LaidOut<typeof place>;
 export const about = struct({
   members: array(u16, place),
   clusterId: hex(16),
+  flags: u8,
+  /** Whether every write replaces versions that its client has not seen, and so needs a lease (`last-write-wins`). */
+  isLastWriteWins: option(1),
   /** Why this node cannot serve requests for keys now, in words; null if it can. */
   refusing: noneAs(sentence, null, ""),
 });

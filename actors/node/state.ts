@@ -72,7 +72,7 @@ export class NodeState {
   readonly #refusedSince = new Map<NodeId, number>();
 
   constructor(
-    settings: Settings,
+    readonly settings: Settings,
     environment: Environment,
     journal: NodeJournal,
     address: string,
@@ -175,6 +175,7 @@ export class NodeState {
     const cutOff = this.isCutOff ? "this node can reach too few of the other members" : null;
     return {
       clusterId: this.ring.clusterId,
+      ...(this.settings.conflicts === "last-write-wins" && { isLastWriteWins: true }),
       refusing: this.refusing() ?? cutOff,
       members: this.ring.members.map((one) => ({ address: this.addresses.of(one), zone: one.zone })),
     };

@@ -123,6 +123,15 @@ for (const policy of CONFLICT_POLICIES) {
     }
   });
 
+  Deno.test(`${policy}: a counter keeps an increment that only the expirer's tombstone knows, if a PERSIST is beside it`, () => {
+    const counter = write(write(null, "5", { expiresMs: SOON }), "2", { adds: true, nowMs: 0 });
+    const [persisted, tombstone] = [
+      changeExpiry(counter),
+      expire(write(counter, "1", { adds: true, nowMs: 0 })),
+    ];
+    assertEquals(shown(policy, merge(persisted, tombstone), LATER), ["8"]);
+  });
+
   Deno.test(`${policy}: a counter keeps its count if a PERSIST arrives after the expirer's tombstone`, () => {
     const counter = write(write(null, "5", { expiresMs: SOON }), "2", { adds: true, nowMs: 0 });
     const { clock: context, tally } = seenIn(counter);

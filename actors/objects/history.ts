@@ -18,7 +18,7 @@ import { CLOCK_ENTRY_BYTES } from "./layout.ts";
 import { hasTally, shortened, tallyEntries } from "./tally.ts";
 
 /** The minimum number of obsolete metadata entries for which it is worth rewriting an object to remove them. */
-export const LONG = 16;
+export const LONG = 8;
 /** Obsolete metadata is not worth removing if the object's values are more than this many times as large. */
 const MOST_TIMES = 8;
 /**

@@ -26,7 +26,7 @@ function writtenBy(times: number, sizeBytes: number | null): StoredObject {
 Deno.test("a key's metadata about overwritten writes needs pruning only if it has many entries and is either very long or not tiny compared to the value (simulator seed 6000579)", () => {
   const isLong = (times: number, sizeBytes: number | null) => hasLongHistory(writtenBy(times, sizeBytes));
   // Each write but the last leaves a clock entry of 24 bytes.
-  assertEquals([isLong(16, 10), isLong(17, 10)], [false, true]);
+  assertEquals([isLong(8, 10), isLong(9, 10)], [false, true]);
   assertEquals([isLong(17, 8 * 16 * 24), isLong(17, 8 * 16 * 24 + 1)], [true, false]);
   assertEquals(
     [isLong(128, 1_000_000), isLong(129, 1_000_000)],

@@ -103,8 +103,13 @@ function counterOf(siblings: readonly Sibling[], seen?: Uint8Array): Counter {
   for (const sibling of siblings) {
     wallMs = Math.max(wallMs, sibling.wallMs);
     const tally = sibling.tally === undefined ? null : decodeTally(sibling.tally);
-    if (tally !== null) tallies.push(tally);
-    if (siblings.some((other) => outlives(other, sibling))) continue;
+    const isOutlived = siblings.some((other) => outlives(other, sibling));
+    // The tombstone of an expired value resets its increments, unless the value lives on.
+    const resets = !isOutlived && hasExpired(sibling, -Infinity);
+    if (tally !== null) {
+      tallies.push(resets ? { ...tally, entries: allSeen({ ...tally, wallMs: sibling.wallMs }) } : tally);
+    }
+    if (isOutlived) continue;
     const changed = changeOf(sibling, tally);
     if (base === null || isYounger(sibling, changed, base, changedMs)) [base, changedMs] = [sibling, changed];
   }
@@ -269,12 +274,12 @@ function tallyOf(changedMs: number, entries: readonly TallyEntry[]): Uint8Array 
 /** Returns the list of increments for the version that a set, a delete or an expiry creates in place of `gone`. */
 export function tallyAfter(gone: readonly Sibling[], write: Write, wallMs: number): Uint8Array | undefined {
   if (write.value !== null || write.ageMs === undefined) return seenTally(gone, wallMs, write.tally);
-  // An expiry resets no increment, because a concurrent change of the expiry time may keep the counter alive.
-  const { changedMs, entries } = counterOf(gone);
-  return tallyOf(changedMs, entries);
+  // An expiry keeps the increments as they are, because a concurrent change of its time may keep the counter alive.
+  const tallies = gone.flatMap(({ tally }) => tally === undefined ? [] : [decodeTally(tally)]);
+  return tallyOf(counterOf(gone).changedMs, joined(tallies));
 }
 
-function allSeen(counter: Counter): TallyEntry[] {
+function allSeen(counter: Pick<Counter, "entries" | "wallMs">): TallyEntry[] {
   return (addedUp(counter) ?? counter.entries).map(withAllSeen);
 }
 
@@ -286,7 +291,7 @@ function withAllSeen(entry: TallyEntry): TallyEntry {
  * Sums the increments of all writers of a counter into one entry, which has the reserved id {@link ALL}. The writers'
  * own entries stay, but no longer count. Returns null if the sum is too large.
  */
-function addedUp({ entries, wallMs }: Counter): readonly TallyEntry[] | null {
+function addedUp({ entries, wallMs }: Pick<Counter, "entries" | "wallMs">): readonly TallyEntry[] | null {
   const single = entries.filter(({ actor }) => actor !== ALL);
   if (!single.some(isOpen)) return entries;
   const all = entries.filter(({ actor }) => actor === ALL);

@@ -105,6 +105,8 @@ class World {
   };
   /** Events that only an outlived tombstone included. They count again only if another version brings them back. */
   readonly #ignored = new Set<string>();
+  /** The deletes of the expirer. */
+  readonly #expiries = new Set<string>();
   readonly #expiryChanges = new Set<string>();
   #agreed: StoredObject | null = null;
   #count = 0;
@@ -236,7 +238,9 @@ class World {
     const deletes = siblings.filter((one) => one.tombstone && !staying.includes(one));
     const others = siblings.filter((one) => !deletes.includes(one));
     const included = new Set(others.flatMap(({ requestId }) => [...this.#versions.get(requestId)!]));
-    if (deletes.length > 0) { for (const id of known.difference(included)) this.#ignored.add(id); }
+    for (const id of deletes.length > 0 ? known.difference(included) : []) {
+      if (this.#expiries.has(id)) this.#ignored.add(id);
+    }
     const counting = [...known].filter((id) => !this.#ignored.has(id) || included.has(id));
     return new Set(counting.map((id) => {
       const event = this.#events.get(id)!;
@@ -370,6 +374,7 @@ class World {
     const known = replica.known = this.#withoutOutlived(replica.known, object.siblings);
     const changed = this.#base(known)?.changed ?? 0;
     const created = this.#createVersion(replica, { context: object.clock, ageMs: age }, expires);
+    this.#expiries.add(created!.id);
     const times = { age, changed: expiresMs, expires };
     this.#learn(replica, created!.id, { kind: "value", value: null, ...times, sees: this.#adds(known) });
     this.#bases.set(created!.id, { ...this.#bases.get(created!.id)!, changed });

@@ -202,24 +202,22 @@ export class Calls {
       this.#pending.delete(pending.number);
       this.#pending.set(pending.number = ++this.#last, pending);
     }
-    pending.leaseMs = retries.leaseMs(this.#patienceMs, pending.deadline - now);
+    const patienceMs = this.#links.knowsOthers ? this.#patienceBeats * BEAT_MS : PATIENCE_MAX_MS;
+    pending.leaseMs = retries.leaseMs(patienceMs, pending.deadline - now);
     link.allowSilence(pending.leaseMs);
     // After a long pause, the client knows the node's clock less exactly. The node's lease is shorter by that much.
     const createBy = Math.min(
       pending.deadline,
       now + pending.leaseMs + driftMs(now - link.channel.lastReadAt),
     );
-    return { attempt: retries.begin(createBy) || undefined, createBy };
+    // A write that replaces only what the client has seen does no harm if it comes late. Nobody waits for its lease.
+    const isBlind = retries.isReplacing || link.about.isLastWriteWins;
+    return { attempt: retries.begin(isBlind ? createBy : -Infinity) || undefined, createBy };
   }
 
   /** Whether a node may still create a version for the last attempt of a write. */
   #isLeased({ call }: Pending): boolean {
     return call.retries?.isLeased(this.#clock.now()) ?? false;
-  }
-
-  /** How long a node may be silent. With only one connected node the client cannot fail over, so it waits longest. */
-  get #patienceMs(): number {
-    return this.#links.open.length > 1 ? this.#patienceBeats * BEAT_MS : PATIENCE_MAX_MS;
   }
 
   /** Send waiting calls to a node, as many as it can take. */
@@ -359,7 +357,10 @@ export class Calls {
     if (this.#wasHeldUp) return this.#startBeat();
     const patienceMs = Math.min(PATIENCE_MAX_MS, Math.max(PATIENCE_MIN_MS, PATIENCE * this.#hedges.usualMs));
     this.#patienceBeats = patienceMs / BEAT_MS;
-    for (const link of this.#links.open) link.beat(Math.ceil(this.#patienceMs / BEAT_MS / 2));
+    // With only one connected node, the client cannot fail over. So it waits the maximum time before it treats that
+    // node as unresponsive.
+    const patienceBeats = this.#links.open.length > 1 ? this.#patienceBeats : PATIENCE_MAX_MS / BEAT_MS;
+    for (const link of this.#links.open) link.beat(Math.ceil(patienceBeats / 2));
     const now = this.#clock.now();
     for (const pending of this.#pending.values()) this.#look(pending, now);
     if (now >= this.#askForRingAt) {

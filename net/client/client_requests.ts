@@ -94,7 +94,7 @@ export class Requests {
     return this.#submit(this.calls, options, done, {
       kind: "write",
       key: body.key,
-      retries: retries ?? new Retries(body.value?.length ?? 0),
+      retries: retries ?? new Retries(body.value?.length ?? 0, body.replace),
       // `body` is encoded at once, so each attempt may change it. That is faster than a copy.
       send: (channel, header, attempt) =>
         channel.send(PUT, withTrace(header, options), Object.assign(body, attempt)),

@@ -452,6 +452,22 @@ Deno.test("a write whose connection breaks is re-sent only after its lease has e
   assert(first!.leftMs > 100 && second!.at >= first!.at + first!.leftMs, JSON.stringify(attempts));
 });
 
+Deno.test("a put is re-sent at once when its connection breaks, except under last-write-wins", async () => {
+  for (const isLastWriteWins of [false, true]) {
+    const { simulation, nodes } = await cluster(2);
+    for (const node of nodes) node.about = { ...node.about, isLastWriteWins };
+    const answers = [null, DONE];
+    const attempts = recordAttempts(nodes, simulation, () => answers.shift()!);
+    const client = await clientOf(simulation, 1, 2);
+    const put = client.put("k", "v");
+    await simulation.runFor(20);
+    simulation.killNode("n1");
+    await simulation.complete(put);
+    const [first, second] = attempts;
+    assertEquals([second!.attempt, second!.at >= first!.at + first!.leftMs], [256, isLastWriteWins]);
+  }
+});
+
 Deno.test("a write that no other node takes fails only after its lease has ended", async () => {
   const { simulation, nodes } = await cluster(1);
   const crashed = { ok: false, code: "unavailable", message: "", definite: false } as const;

@@ -211,6 +211,11 @@ export class Links {
     }
   }
 
+  /** Whether the client knows more than one node, so that it can fail over. */
+  get knowsOthers(): boolean {
+    return this.#known.length > 1;
+  }
+
   /** Use a new connection. Unless it `isAdditional`, retire the worst connection if there are over `MOST_LINKS`. */
   #adopt(link: Link, isAdditional: boolean): void {
     const { address, node, channel } = link;

@@ -36,7 +36,8 @@ export interface Call<T extends { readonly ok: true }> {
 export class Retries extends Attempts {
   #factor = 1;
 
-  constructor(readonly valueBytes: number) {
+  /** @param isReplacing whether the write replaces all values of its key, also those that the client has not seen */
+  constructor(readonly valueBytes: number, readonly isReplacing = false) {
     super(0, CLIENT_STEP);
   }
 

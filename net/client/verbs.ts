@@ -138,7 +138,7 @@ export class Verbs {
     deadline: number,
   ): () => Promise<Outcome<PutSuccess>> {
     const body = this.requests.bodyOf(key, value, options);
-    const retries = new Retries(value?.length ?? 0);
+    const retries = new Retries(value?.length ?? 0, options.replace);
     let isInDoubt = false;
     return async () => {
       const outcome = await new Promise<Outcome<PutSuccess>>((done) =>

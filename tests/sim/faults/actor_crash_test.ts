@@ -55,7 +55,9 @@ for (const actor of ACTORS) {
       await working;
       await sleep(1_000);
       const ending = await endingOf(plan, cluster, history);
-      const evidence = { n: 3, losses: false, starts: 6, operations: history.operations, ending };
+      // Each crash may make each client re-send one write.
+      const resent = 3 * clients.length;
+      const evidence = { n: 3, losses: false, starts: 6, resent, operations: history.operations, ending };
       assertEquals(check(evidence), []);
       const failed = history.operations.filter(({ outcome }) => outcome !== "ok");
       assert(failed.length <= 9, `${failed.length} of ${history.operations.length} calls failed`);

@@ -179,26 +179,20 @@ Deno.test("two different writes with the same request id are both stored", () =>
     assertEquals((await client.get("b")).texts(), ["second"]);
   }));
 
-Deno.test("with R = N, a write may fail with an unknown outcome if a node dies, but a retry succeeds (seed 1800500308)", async () => {
+Deno.test("with R = N, a put succeeds although a node dies while it makes the write (seed 1800500308)", async () => {
   const node = { quorum: { r: 3, w: 1, sloppy: false } };
-  let failed = 0;
+  let failovers = 0;
   for (const afterMs of [0.4, 0.5, 0.6, 0.7, 0.8]) {
     await onStage({ nodes: 5, node }, async ({ cluster, sleep }) => {
       const client = await cluster.connect({ to: [0] });
-      const put = (key: number) => client.put(`key ${key}`, "v");
-      const writing = others(200).map((key) =>
-        put(key).catch(async (error: DenamoError) => {
-          failed++;
-          assertEquals(error.definite, false, "the node that died may have made the write");
-          await put(key);
-        })
-      );
+      const writing = others(200).map((key) => client.put(`key ${key}`, "v"));
       await sleep(afterMs);
       cluster.kill(4);
       await Promise.all(writing);
+      failovers += (await client.admin("status", {})).coordinator.failovers;
     });
   }
-  assert(failed > 0, "no write was under way at the node that died");
+  assert(failovers > 0, "no write was under way at the node that died");
 });
 
 Deno.test("the availability check ignores a write that fails only because its key has too many siblings (seed 1800800620)", () =>

@@ -9,6 +9,7 @@ import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts"
 import { Simulation } from "../../../actors/simulated/simulation.ts";
 import { Client } from "../../../net/client/client.ts";
 import { Node, type NodeCores, type NodeOptions } from "../../../net/node.ts";
+import { Frame } from "../../../net/wire/frame.ts";
 import { ListeningEnd } from "../../../net/wire/sent_at.ts";
 import { failureOf, machine, onStage, others, type Stage } from "../stage.ts";
 
@@ -60,7 +61,7 @@ Deno.test("FAULTS 33: if clocks jump ten years ahead and back, the versions of v
 
 Deno.test("FAULTS 33: planted bug: version counters are taken from the wall clock, and writes are lost", async () => {
   const byTheWall: typeof createVersion = (local, write) =>
-    createVersion(local, { ...write, dot: { ...write.dot, counter: write.wallMs } });
+    createVersion(local, { ...write, dot: { ...write.dot, counter: Math.trunc(write.wallMs) } });
   assert(await wrongUnderJumps({ replicaStore: { createVersion: byTheWall } }) > 0);
 });
 
@@ -220,8 +221,15 @@ Deno.test("a `set` that is delayed in the network until its call has failed does
   assertEquals([await setLate({}, false), await setLate({}, true)], [["new"], ["new"]]);
 });
 
-Deno.test("planted bug: a node ignores the age of requests, and a delayed `set` replaces a later write", async () => {
-  assertEquals(await setLate(NAIVE, false), ["late"]);
+Deno.test("planted bug: a node ignores the age and the lease of requests, and a delayed `set` replaces a later write", async () => {
+  assertEquals(await setLate(NAIVE, false), ["new"], "the lease alone stops the write");
+  const { instantOf } = Frame.prototype;
+  Frame.prototype.instantOf = () => Infinity;
+  try {
+    assertEquals(await setLate(NAIVE, false), ["late"]);
+  } finally {
+    Frame.prototype.instantOf = instantOf;
+  }
 });
 
 Deno.test("FAULTS 35: a suspended node that resumes serves waiting requests that have time left, and new ones", () =>

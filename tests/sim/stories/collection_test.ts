@@ -8,10 +8,16 @@ import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testi
 import type { Client } from "../../../net/client/client.ts";
 import type { NodeCores } from "../../../net/node.ts";
 import { machine, onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
-import { withoutHistory } from "../../../actors/objects/history.ts";
+import { hasLongHistory, LONG, withoutHistory } from "../../../actors/objects/history.ts";
+import { isSimple } from "../../../actors/objects/simple.ts";
 
 /** Rounds of collection begin often and wait only 2 s for requests, because these tests make no slow requests. */
 const SOON: NodeCores = { collector: { everyMs: 500, waitMs: 2_000 } };
+/** A single unused entry of a version vector is already worth collecting. */
+const EAGER: NodeCores["replicaStore"] = {
+  hasLongHistory: (object) => hasLongHistory(object, 1),
+  isSimple: (record) => isSimple(record, 2),
+};
 const NODES = 3;
 
 const client = ({ cluster }: Stage, index = 0): Promise<Client> => cluster.connect({ to: [index] });
@@ -73,7 +79,7 @@ Deno.test("FAULTS 75: the long version vector of a key is shortened, and context
     const { context } = await one.get("k", { r: 3 });
     for (let n = 0; n < 20; n++) await one.set("k", `write ${n}`, { w: 3 });
     const last = await one.get("k", { r: 3 });
-    await until(async () => (await entries()).every((count) => count === 1));
+    await until(async () => (await entries()).every((count) => count <= LONG));
     assertEquals((await one.get("k", { r: 3 })).texts(), ["write 19"]);
     await one.put("k", "beside", { context, w: 3 });
     assertEquals(
@@ -229,7 +235,7 @@ async function clockEntries(one: Client, key: string): Promise<number> {
 }
 
 Deno.test("FAULTS 75: the version vector of a key is shortened even if the key is written all the time", () =>
-  onStage({ nodes: NODES, cores: SOON }, async (stage) => {
+  onStage({ nodes: NODES, cores: { ...SOON, replicaStore: EAGER } }, async (stage) => {
     await using one = await client(stage, 0);
     for (const index of [1, 2]) {
       await using other = await client(stage, index);
@@ -246,14 +252,21 @@ Deno.test("FAULTS 75: the version vector of a key is shortened even if the key i
 /** A key is overwritten during a round of collection, and one owner misses the write. Returns the values afterwards. */
 async function afterMissedWrite(replicaStore: NodeCores["replicaStore"] = {}): Promise<string[]> {
   const collector = { everyMs: 500, waitMs: 20_000 };
-  const cores = { ...KEPT, collector, replicaStore, antiEntropy: { partnersOf: () => [] } };
+  const cores = {
+    ...KEPT,
+    collector,
+    replicaStore: { ...EAGER, ...replicaStore },
+    antiEntropy: { partnersOf: () => [] },
+  };
   let values: string[] = [];
   await onStage({ nodes: NODES, cores, node: { quorum: { sloppy: false } } }, async (stage) => {
     const { world, until } = stage;
     await using one = await client(stage, 0);
     await using other = await client(stage, 1);
     const status = () => one.admin("status", {});
-    for (let n = 0; n < 20; n++) await other.set("k", "old", { w: 3 });
+    await using third = await client(stage, 2);
+    await third.set("k", "older", { w: 3 });
+    await other.set("k", "old", { w: 3 });
     await until(async () => (await status()).collection.announced > 0);
     world.network.partition([machine(2)], [machine(0), machine(1)]);
     await one.set("k", "new");

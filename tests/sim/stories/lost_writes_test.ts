@@ -134,7 +134,7 @@ Deno.test("if more large values arrive at once than fit the queues to the replic
 Deno.test("a replica that takes seconds to receive a large value does not count as silent for small writes", () =>
   onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
     const client = await cluster.connect({ to: [0] });
-    for (const index of [1, 2]) world.slowNode(machine(index), 20);
+    for (const index of [1, 2]) world.slowNode(machine(index), 60);
     const large = client.put("large", new Uint8Array(8 << 20), { timeoutMs: 60_000 });
     await sleep(500);
     const began = world.now();
