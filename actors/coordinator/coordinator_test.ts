@@ -6,7 +6,6 @@
  */
 
 import { objectOf } from "../repair/testing/side.ts";
-import { decodeObject } from "../objects/codec.ts";
 import type { ReadAnswer } from "../replica_store/key_requests.ts";
 import type { EncodedObject, NodeId } from "../objects/ids.ts";
 import { createRing, type Ring } from "../ring_manager/ring.ts";

@@ -23,7 +23,7 @@ import { type Clock, compareDots, join } from "./version_vector.ts";
 import type { Seen } from "./context.ts";
 import { isDeleted } from "./history.ts";
 import { hasSeen, type Sibling, type SiblingValue, type StoredObject, valueOf } from "./object.ts";
-import { ageOf, counted, hasTally } from "./tally.ts";
+import { ageOf, counted, isCounting } from "./tally.ts";
 
 /** The policy for concurrent writes. All nodes of a cluster use the same policy. */
 export type ConflictPolicy = "siblings" | "last-write-wins";
@@ -96,7 +96,7 @@ export function expiresAt(object: StoredObject): number {
 
 /** The siblings that decide what readers get at `nowMs`. A counter has one. Void changes of expiry are left out. */
 function effective({ siblings }: StoredObject, nowMs: number): readonly Sibling[] {
-  if (siblings.some(hasTally)) return [counted(siblings, nowMs)];
+  if (isCounting(siblings, nowMs)) return [counted(siblings, nowMs)];
   return siblings.length < 2 ? siblings : siblings.filter((one) => !siblings.some((by) => voids(by, one)));
 }
 

@@ -205,3 +205,13 @@ Deno.test("last-write-wins: a delete that came before a value does not make a PE
   const persisted = changeExpiry(write(old, "v", { expiresMs: SOON }));
   assertEquals(shown("last-write-wins", merge(persisted, deleted), LATER), ["v"]);
 });
+
+Deno.test("siblings: a key that was a counter once keeps concurrent values, and its old count is gone", () => {
+  const counter = write(write(null, "5", { expiresMs: SOON }), "2", { adds: true, nowMs: 0 });
+  const blind = { context: [], tally: undefined };
+  for (const ended of [write(counter, null, ALL), expire(counter)]) {
+    const both = write(write(ended, "100", blind), "200", { ...blind, expiresMs: LATEST });
+    assertEquals([LATER, LATEST].map((nowMs) => shown("siblings", both, nowMs)), [["100", "200"], ["100"]]);
+    assertEquals(expiresAt(both), Infinity);
+  }
+});

@@ -59,7 +59,7 @@ import {
 import type { Seen } from "./context.ts";
 import type { RequestId } from "./ids.ts";
 import { CLOCK_ENTRY_BYTES, OBJECT_BYTES, SIBLING_BYTES, TIME_BYTES } from "./layout.ts";
-import { ageOf, countedVersionOf, hasTally, seenTally, tallyAfter, versionOf } from "./tally.ts";
+import { ageOf, countedVersionOf, isCounting, seenTally, tallyAfter, versionOf } from "./tally.ts";
 
 /** One version of a key. Its unique id is `dot`: on all replicas, versions with the same id have the same value. */
 export interface Sibling {
@@ -205,7 +205,7 @@ export function createVersion(local: StoredObject | null, write: Write): Version
   // that this replica holds. Replacing a version that is stored elsewhere would lose that version's increments.
   // A replica that lacks versions of the context changes a counter's expiry time by writing the sum as a plain value.
   const isCount = write.adds ||
-    write.ageMs !== undefined && write.value !== null && siblings.some(hasTally) &&
+    write.ageMs !== undefined && write.value !== null && isCounting(siblings) &&
       descends(held.clock, write.context);
   const count = isCount ? countedVersionOf(siblings, named, wallMs) : null;
   if (count === "not-a-number") {

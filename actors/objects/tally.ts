@@ -63,6 +63,14 @@ export function hasTally({ tally }: Sibling): boolean {
   return tally !== undefined;
 }
 
+/**
+ * Whether the siblings are a counter at the time `nowMs`: they have increments that nothing has reset. Otherwise they
+ * are plain values, even if the key was a counter once.
+ */
+export function isCounting(siblings: readonly Sibling[], nowMs = -Infinity): boolean {
+  return siblings.some(hasTally) && counterAt(siblings, nowMs).entries.some(isOpen);
+}
+
 /** Combines all siblings of a counter into one sibling, whose value is the counter's total at the time `nowMs`. */
 export function counted(siblings: readonly Sibling[], nowMs = -Infinity): Sibling {
   const counter = counterAt(siblings, nowMs);

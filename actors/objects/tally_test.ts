@@ -16,7 +16,7 @@ import { shownValues } from "./conflicts.ts";
 import { isDeleted, withoutHistory } from "./history.ts";
 import { merge } from "./merge.ts";
 import { createVersion, seenIn, type Sibling, type StoredObject, type Write } from "./object.ts";
-import { ageOf, counted, hasTally } from "./tally.ts";
+import { ageOf, counted, isCounting } from "./tally.ts";
 import { decodeTally, encodeTally, type Tally } from "./tally_codec.ts";
 
 /** The functions under test. A test plants a bug by replacing one of them. */
@@ -350,7 +350,7 @@ class World {
 
   #expire(replica: Replica, expires: number): void {
     const { object } = replica;
-    if (object === null || !object.siblings.some(hasTally)) return;
+    if (object === null || !isCounting(object.siblings)) return;
     const known = this.#withRestart(replica);
     const base = this.#base(known);
     // The sender changes only a counter that it has found. The counter may have expired since, and then lives on.

@@ -56,7 +56,9 @@ async function within(timeoutMs: number, address: string, asked: Promise<Verdict
   const timer = setTimeout(() => silence.resolve(silent), timeoutMs);
   const reason = (error: unknown) => {
     if (!isRequestFailure(error)) throw error;
-    if (error.code !== "connect" || error.message.endsWith(NOT_ASKED)) return error.message;
+    // A node that refuses the handshake has answered, and its reason says what to do.
+    const isRefused = /\brefused: [a-z-]+: /.test(error.message) || error.message.endsWith(NOT_ASKED);
+    if (error.code !== "connect" || isRefused) return error.message;
     const [, cause = "no connection"] = /([^:]+?)( \(os error \d+\))?$/.exec(error.message) ?? [];
     return `no node answers at ${address} (${cause.trim().toLowerCase()})`;
   };

@@ -97,7 +97,7 @@ export class Client implements AsyncDisposable {
 
   /**
    * Write a key. The new value replaces every write that was acknowledged before. If two clients set a key at the same
-   * time, both values stay as siblings, and `get` shows the youngest as its `value`. If most owners of the key are down,
+   * time, both values stay as siblings, and `get` shows the youngest as its `value`. If most of its owners are down,
    * the write goes on, and its result is `sloppy`. A re-sent write may take effect twice before the call returns.
    */
   async set(key: Bytes, value: Bytes, options: SetOptions = {}): Promise<Written> {

@@ -72,7 +72,7 @@ Deno.test("FAULTS 47: a node does not start on files of a newer format, and does
     refused(
       await server(path),
       new RegExp(
-        `^denamo server: .*/${part}/0000000001\\.log has format 2, this release reads 1.*nothing was changed`,
+        `^denamo server: .*/${part}/0000000001\\.log has format 3, this release reads 2.*nothing was changed`,
       ),
     );
     assertEquals(contents(`${path}/${part}`), before);
@@ -286,15 +286,15 @@ Deno.test("FAULTS 16, 54: a node accepts a newer minor protocol version, and ref
   await using node = new Server(["--port", "0", "--storage-path", `${scratch.path}/data`]);
   const port = await node.serving();
   const { major, minor } = PROTOCOL_VERSION;
-  const refusal = await exchange(port, hello(4, 0)); // until the node closes the connection
+  const refusal = await exchange(port, hello(major + 1, 0)); // until the node closes the connection
   assertEquals([refusal[8], refusal[26]], [3, 1], "refused, for the version");
   assertEquals(
     new TextDecoder().decode(refusal.subarray(27)),
-    `127.0.0.1:${port} speaks protocol ${major}.${minor}, which does not work with 4.0: ` +
-      `install a newer release of denamo at 127.0.0.1:${port}`,
+    `127.0.0.1:${port} speaks protocol ${major}.${minor}, and the connecting side speaks ${major + 1}.0: ` +
+      `the node at 127.0.0.1:${port} is too old; install a newer release of denamo there`,
   );
 
-  const welcome = await exchange(port, hello(3, 7), 30);
+  const welcome = await exchange(port, hello(major, 7), 30);
   assertEquals(
     [welcome[8], ...welcome.subarray(26, 30)],
     [2, 0, major, 0, minor],

@@ -4,7 +4,6 @@ import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testi
 import type { DiskSnapshot } from "../../../actors/simulated/disk.ts";
 import { LIMITS } from "../../../actors/runtime/limits.ts";
 import { Client } from "../../../net/client/client.ts";
-import type { DenamoError } from "../../../net/client/errors.ts";
 import { Node } from "../../../net/node.ts";
 import { withOneDown } from "../checkers/one_down.ts";
 import { planOf } from "../plans/plan.ts";

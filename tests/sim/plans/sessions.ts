@@ -6,7 +6,7 @@
 
 import type { Fault } from "../../../actors/simulated/faults.ts";
 import type { SimulatedRandom } from "../../../actors/simulated/random.ts";
-import { REDIS_TIMEOUT_MS } from "../redis_strings.ts";
+import { LIMITS } from "../../../actors/runtime/limits.ts";
 import type { KeyType } from "./key_types.ts";
 import type { Plan, PlannedCall } from "./plan.ts";
 
@@ -83,7 +83,13 @@ export function withSessions(plan: Plan, random: SimulatedRandom): Plan {
   for (const calls of clients) calls.sort((a, b) => a.atMs - b.atMs);
   return {
     ...plan,
-    ...{ nodes, members: nodes, quorum: { n: 3, r: 2, w: 2 }, replaces: true, timeoutMs: REDIS_TIMEOUT_MS },
+    ...{
+      nodes,
+      members: nodes,
+      quorum: { n: 3, r: 2, w: 2 },
+      replaces: true,
+      timeoutMs: LIMITS.defaultDeadlineMs,
+    },
     ...{ keys: types.length, types, clients, faults },
   };
 }

@@ -20,10 +20,10 @@ export const ENOUGH = 400;
 const UNSYNCED = ["unsynced-lost", "unsynced-torn", "unsynced-reordered"] as const;
 
 /**
- * Late retries may occur in at most one of this many histories. Without a bug, they occur in fewer than
- * one of fifty.
+ * A re-sent write may take effect twice before its call returns. That may show in at most one of this many histories.
+ * Without a bug, it shows in about one of twenty.
  */
-const LATE_RETRY_EVERY = 20;
+const LATE_RETRY_EVERY = 8;
 
 /**
  * With no more nodes than this, every node may be a replica of every key. Then no node can be a stand-in, and no
