@@ -822,3 +822,13 @@ Deno.test("coordinator: if a write succeeds because a stand-in stored a hint, th
   assert(tookMs.length === 1 && tookMs[0]! < 400, `${tookMs}`);
   await system.stop();
 });
+
+Deno.test("coordinator: a large write that gets no turn is refused well before its deadline, and has changed nothing", async () => {
+  const { put, said, outcomes, clock, system } = await begin();
+  const value = new Uint8Array(LIMITS.valueBytes);
+  for (let n = 0; n < 3; n++) await put("", { value, crc32c: crc32c(value) });
+  assertEquals((await said()).filter((what) => what === "write b2").length, 2);
+  await clock.advance(3_500);
+  assertEquals(outcomes, ["overloaded"]);
+  await system.stop();
+});

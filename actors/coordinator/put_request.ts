@@ -57,6 +57,9 @@ export interface PutTerms extends ReadTerms {
 /** If this node lacks versions that the client has seen, a write waits this long to fetch them from other replicas. */
 const CATCH_UP_MS = 100;
 
+/** A large write stops waiting for its turn when it has only this much time left. */
+const LEAST_LEFT_MS = 2_000;
+
 /** After these failures, no other node is tried: it would fail in the same way, or no time is left. */
 const FINAL = ["bad-context", "too-many-siblings", "too-large", "not-a-number", "bad-request", "timeout"];
 
@@ -221,6 +224,14 @@ export class PutUnderWay {
     this.#fail({ code: "timeout", message, definite: false });
   }
 
+  #failBusy(): void {
+    this.#fail({
+      code: "overloaded",
+      message: "this node has too many large writes; try again",
+      definite: true,
+    });
+  }
+
   #failLate(): void {
     const message = "the write waited too long for its turn; try again";
     const isLate = this.request.createBy !== undefined;
@@ -331,6 +342,8 @@ export class PutUnderWay {
   /** If the node that creates the version is silent, tries another node. Asks silent replicas again. */
   onSweep(now: number): void {
     if (this.outdated) return;
+    // Refuse a waiting write while that is still certain to reach the client. Begun so late, it would end in doubt.
+    if (this.#phase === WAITING && now + LEAST_LEFT_MS >= this.request.deadline) return this.#failBusy();
     this.#phase.work?.onSweep(now);
     this.#conclude();
   }
@@ -350,7 +363,7 @@ export class PutUnderWay {
   expire(): void {
     const phase = this.#phase;
     if (this.settled) return;
-    if (phase === WAITING) return this.#failLate();
+    if (phase === WAITING) return this.#failBusy();
     const answered = phase.name === "replicating" ? phase.work.quorum.answered : 0;
     this.#answer({ ok: false, ...this.nodes.core.expiry(answered, this.terms.needed) });
   }

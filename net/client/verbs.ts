@@ -184,12 +184,17 @@ export class Verbs {
     passing: ReadonlySet<ClientErrorCode>,
     attempt: () => Promise<Outcome<T>>,
   ): Promise<Outcome<T>> {
-    for (let tries = 0;; tries++) {
+    for (let tries = 0, neededMs = 0;; tries++) {
+      const beganAt = this.environment.clock.now();
       const outcome = await attempt();
       if (outcome.ok || !passing.has(outcome.code)) return outcome;
       const longestMs = Math.min(RETRY_MAX_MS, RETRY_MIN_MS * 2 ** Math.min(tries, 16));
       const againAt = this.environment.clock.now() + longestMs * (0.5 + this.environment.random.next() / 2);
-      if (againAt >= deadline) return outcome;
+      // A retry that has less time than a refusal took would likely end as a timeout, with an unknown outcome.
+      if (outcome.code === "overloaded") {
+        neededMs = Math.max(neededMs, this.environment.clock.now() - beganAt);
+      }
+      if (againAt + neededMs >= deadline) return outcome;
       if (await this.#wait(againAt, options) === "aborted") return { ...ABORTED, definite: outcome.definite };
     }
   }

@@ -286,3 +286,19 @@ Deno.test("update: an async merge function is refused, and the process does not 
   await simulation.complete(client.set("k", "v")); // the key is not blocked
   assertEquals(writes(node!).length, 1);
 });
+
+Deno.test("a write is not retried after `overloaded` if less time is left than the refusal took", async () => {
+  const { simulation, nodes: [node] } = await cluster(1);
+  node!.answers.put = ({ origin, ticket }) => {
+    const refuse = () =>
+      node!.system.ref<{ answer: [unknown, void] }>(origin).tell("answer", {
+        ticket,
+        outcome: failed("overloaded"),
+      });
+    node!.environment.clock.after(3_000, () => void refuse());
+    return null;
+  };
+  const client = await clientOf(simulation, 1);
+  const error = await assertRejects(() => simulation.complete(client.put("k", "v")), DenamoError);
+  assertEquals([error.code, error.definite, writes(node!).length], ["overloaded", true, 1]);
+});
