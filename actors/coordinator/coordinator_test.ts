@@ -827,7 +827,7 @@ Deno.test("coordinator: a large write that gets no turn is refused well before i
   const { put, said, outcomes, clock, system } = await begin();
   const value = new Uint8Array(LIMITS.valueBytes);
   for (let n = 0; n < 3; n++) await put("", { value, crc32c: crc32c(value) });
-  assertEquals((await said()).filter((what) => what === "write b2").length, 2);
+  assertEquals((await said()).filter((what) => what === "createVersion a1").length, 2);
   await clock.advance(3_500);
   assertEquals(outcomes, ["overloaded"]);
   await system.stop();
