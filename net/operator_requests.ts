@@ -1,10 +1,9 @@
 /** Checks administrative requests from all ports, and sends those that are allowed to the actor `operator`. */
 
 import { mayDo, type User } from "../actors/access/users.ts";
-import type { Failure } from "../actors/coordinator/coordinator_protocol.ts";
-import type { ItemsRequest, Listed, ListRequest } from "../actors/listing/listing_protocol.ts";
+import type { ItemsRequest, ListRequest } from "../actors/listing/listing_protocol.ts";
 import { storedKeyOf } from "../actors/objects/stored_key.ts";
-import { narrowed, readable } from "../actors/listing/rights.ts";
+import { narrowed } from "../actors/listing/rights.ts";
 import type { OperatorProtocol } from "../actors/operator/operator_protocol.ts";
 import type { ActorContext } from "../actors/runtime/actor.ts";
 import type { Environment } from "../actors/runtime/environment.ts";
@@ -41,8 +40,8 @@ export async function askOperator(
   if (!isAdminKind(kind)) return refuse("bad-request", `unknown request ${kind}`);
   try {
     const checked = shape<RequestBody>(ADMIN_REQUESTS[kind].body, body);
-    const isAllowed = user === null || ADMIN_REQUESTS[kind].isForAll === true ||
-      mayDo(user, "admin") && isCurrent(user);
+    const { isForAll = false, role = "admin" } = ADMIN_REQUESTS[kind];
+    const isAllowed = user === null || isForAll || mayDo(user, role) && isCurrent(user);
     const reply = isAllowed
       ? await sendAs(user, kind, checked, (body) => send(kind, body))
       : refuse("forbidden", `user ${user.name} may not do this`);
@@ -67,9 +66,7 @@ async function sendAs(
   }
   if (kind !== "keys") return await send(body);
   const own = narrowed(user, body as ListRequest);
-  if ("ok" in own) return { ok: true, reply: own };
-  const answer = await send(own);
-  return answer.ok ? { ok: true, reply: readable(user, answer.reply as Listed | Failure) } : answer;
+  return "ok" in own ? { ok: true, reply: own } : await send(own);
 }
 
 async function operate<K extends AskKind<OperatorProtocol>>(

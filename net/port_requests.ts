@@ -30,7 +30,7 @@ import type {
   ListedItems,
   ListRequest,
 } from "../actors/listing/listing_protocol.ts";
-import { narrowed, readable } from "../actors/listing/rights.ts";
+import { narrowed } from "../actors/listing/rights.ts";
 import { clientKeyOf, storedKeyOf } from "../actors/objects/stored_key.ts";
 import { LIMITS } from "../actors/runtime/limits.ts";
 import { AskError, type AskKind, type Body, type Ref } from "../actors/runtime/messages.ts";
@@ -192,8 +192,7 @@ export class Requests {
   async list(user: User | null, request: ListRequest): Promise<Listed | Failure> {
     if (this.isDraining) return STOPPING;
     const own = narrowed(user, request);
-    if ("ok" in own) return own;
-    return readable(user, await this.#askLister("list", own));
+    return "ok" in own ? own : await this.#askLister("list", own);
   }
 
   async items(user: User | null, request: ItemsRequest): Promise<ListedItems | Failure> {

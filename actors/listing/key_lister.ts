@@ -46,8 +46,8 @@ import {
   type Listed,
   type ListedItems,
   type ListedKey,
-  type ListRequest,
   MOST_LISTED,
+  type NarrowedRequest,
 } from "./listing_protocol.ts";
 import { allItems, itemRange, type KeyRange, rangesAfter } from "./range.ts";
 
@@ -155,14 +155,16 @@ class KeyLister {
     }
   }
 
-  async list({ place, prefix, most, timeoutMs }: ListRequest): Promise<Listed | Failure> {
+  async list({ place, prefix, within, most, timeoutMs }: NarrowedRequest): Promise<Listed | Failure> {
     const { ring } = this.options;
     const deadline = this.#now() + timeoutMs;
     const keys: Named[] = [];
     const begin = place ?? { partition: 0, after: null };
     let next = begin;
     let failure: Failure | null = null;
-    let empty: ReadonlySet<number> | null = null;
+    const prefixes = within ?? [prefix];
+    // A limited user's listing skips no empty partitions: its progress would show which ones have forbidden keys.
+    let empty: ReadonlySet<number> | null = within === undefined ? null : new Set();
     while (next.partition < ring().partitions) {
       const looked = next.partition - begin.partition;
       const missing = Math.min(most, MOST_LISTED) - keys.length;
@@ -170,11 +172,12 @@ class KeyLister {
       if (next !== begin && (isOver || failure !== null)) return { ok: true, keys: keys.map(listed), next };
       if (failure !== null) return failure;
       const { partition: from, after } = next;
+      const length = Math.ceil(lookahead(looked, keys.length, missing) / prefixes.length);
       const answers = await Promise.all(
-        Array.from({ length: lookahead(looked, keys.length, missing) }, (_, i) => {
+        Array.from({ length }, (_, i) => {
           if (empty?.has(from + i)) return NOTHING;
-          const rest = i === 0 ? after : null;
-          return this.#readAll({ partition: from + i, most: missing, deadline }, rangesAfter(prefix, rest));
+          const ranges = prefixes.flatMap((one) => rangesAfter(one, i === 0 ? after : null));
+          return this.#readAll({ partition: from + i, most: missing, deadline }, ranges);
         }),
       );
       const parts: Part<Named>[] = [];

@@ -23,6 +23,12 @@ export type ListRequest = {
   readonly timeoutMs: number;
 };
 
+/** A listing request within a node. The port adds `within` for a user who may read only some keys (`rights.ts`). */
+export type NarrowedRequest = ListRequest & {
+  /** The prefixes that are searched instead of `prefix`. The answer does not depend on any other key. */
+  readonly within?: readonly Uint8Array[];
+};
+
 /** A key in a listing. The key has a value, items (such as the fields of a hash), or both. */
 export type ListedKey = {
   readonly key: Uint8Array;
@@ -86,7 +92,7 @@ export type KeyListerProtocol = {
    * request to the last answer is returned at least once. A key that was deleted, or has expired, before the first
    * request is not returned. Each answer takes several messages to the replicas, so ask for many keys at a time.
    */
-  list: [ListRequest, Listed | Failure];
+  list: [NarrowedRequest, Listed | Failure];
   items: [ItemsRequest, ListedItems | Failure];
   firstItem: [FirstItemRequest, FirstItem | Failure];
   /** Reports that the connection to a member broke. This message is only sent within a node. */

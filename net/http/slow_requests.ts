@@ -1,12 +1,13 @@
 /** Remembers the slowest requests of the last minutes, with the steps that each node took for them. */
 
+import { mayDo } from "../../actors/access/users.ts";
 import type { OperatorProtocol } from "../../actors/operator/operator_protocol.ts";
 import type { ActorContext } from "../../actors/runtime/actor.ts";
 import type { Protocol } from "../../actors/runtime/messages.ts";
 import type { Span } from "../../actors/runtime/tracing.ts";
 import { Client } from "../client/client.ts";
 import { DenamoError } from "../client/errors.ts";
-import { json } from "./http_message.ts";
+import { json, refusal } from "./http_message.ts";
 import { type Route, route } from "./route.ts";
 import { answerOf } from "./openapi.ts";
 
@@ -109,8 +110,13 @@ export class SlowRequests {
 export function slowRequestsRoute(slow: SlowRequests): Route {
   return route("GET /v1/slow-requests", {
     summary: "Show the slowest requests of the last ten minutes, and what each node did for them",
-    description: "Requests are traced only for half a minute after each call. So the first answer is empty.",
+    description:
+      "Requests are traced only for half a minute after each call. So the first answer is empty. " +
+      "Only users who may read all keys may see this.",
     answers: answerOf("Traces"),
-    answer: async () => json(await slow.list()),
+    async answer({ user }) {
+      if (user === null || mayDo(user, "read")) return json(await slow.list());
+      throw refusal("forbidden", `user ${user.name} may not see requests for the keys of other users`);
+    },
   });
 }

@@ -343,3 +343,8 @@ export function runs(program: string, args: readonly string[]): boolean {
     throw error;
   }
 }
+
+/** Returns a random text as `denamo secret new` makes it. It also serves as a password. */
+export function newSecret(): string {
+  return crypto.getRandomValues(new Uint8Array(32)).toBase64({ alphabet: "base64url" });
+}

@@ -1,6 +1,6 @@
 /** The administrative requests, which people and tools send to the actor `operator` of a node. */
 
-import { MOST_PREFIXES, ROLES } from "../../../actors/access/users.ts";
+import { MOST_PREFIXES, type Role, ROLES } from "../../../actors/access/users.ts";
 import { CONFLICT_POLICIES } from "../../../actors/objects/conflicts.ts";
 import type { OperatorProtocol } from "../../../actors/operator/operator_protocol.ts";
 import { LIMITS } from "../../../actors/runtime/limits.ts";
@@ -39,8 +39,10 @@ interface AdminRequest<K extends Kind<OperatorProtocol>> {
   readonly body: Shape<Body<OperatorProtocol, K>>;
   /** Whether the request changes state. A client never retries a state-changing request on another node. */
   readonly isChange?: true;
-  /** Whether every user may send the request. By default, only administrators may. */
+  /** Whether every user may send the request, even a user who is limited to some keys. */
   readonly isForAll?: true;
+  /** The role that the sender needs for all keys, unless `isForAll` is set. Default `admin`. */
+  readonly role?: Role;
 }
 
 const REQUESTS = {
@@ -49,7 +51,7 @@ const REQUESTS = {
   clusterState: { body: nothing, isForAll: true },
   overview: { body: nothing, isForAll: true },
   ring: { body: nothing, isForAll: true },
-  trace: { body: record({ id: hexId(16) }), isForAll: true },
+  trace: { body: record({ id: hexId(16) }), role: "read" },
   partitions: { body: nothing },
   explain: { body: record({ key: bytes(LIMITS.keyBytes, 1), timeoutMs: integer(1, LIMITS.deadlineMs) }) },
   keys: {
