@@ -11,6 +11,7 @@ import {
   forceRemove,
   joinCluster,
   leave,
+  rebalance,
   replace,
   restoreVotes,
 } from "./commands/member_commands.ts";
@@ -54,7 +55,7 @@ const completions = command({
 
 /** All commands, in the order in which help lists them. */
 export const COMMANDS: readonly Command[] = [
-  ...[server, joinCluster, leave, replace, forceRemove, cancel, restoreVotes],
+  ...[server, joinCluster, leave, replace, forceRemove, rebalance, cancel, restoreVotes],
   ...[put, get, del, ping, health, watch, clusterState, status, ring, explain],
   ...[secretNew, certificateNew, userAdd, userPassword, userRemove, userList],
   ...[storageVerify, storageStats, storageCompact, storageDump, background],

@@ -39,10 +39,18 @@ export const FIELDS = {
     ),
     shown: "none",
   },
-  "zone": defaulted(kind.label("ZONE"), "default", "Failure zone; replicas of a key go to different zones"),
-  "weight": defaulted(kind.number(0.001, 1000), 1, "Share of the partitions relative to other nodes"),
+  "zone": defaulted(
+    kind.label("ZONE"),
+    "default",
+    "Failure zone; replicas of a key go to different zones; a change needs denamo rebalance",
+  ),
+  "weight": defaulted(
+    kind.number(0.001, 1000),
+    1,
+    "Share of the partitions relative to other nodes; a change needs denamo rebalance",
+  ),
   "partitions": defaulted(kind.integer(1, 65536), 256, "Partitions, fixed when the cluster is created"),
-  "quorum.n": defaulted(kind.integer(1, 16), 3, "Replicas of a key"),
+  "quorum.n": defaulted(kind.integer(1, 16), 3, "Replicas of a key, fixed when the cluster is created"),
   "quorum.r": defaulted(kind.integer(1, 16), 2, "Replicas that must answer a read"),
   "quorum.w": defaulted(kind.integer(1, 16), 2, "Replicas that must acknowledge a write"),
   "quorum.sloppy": defaulted(
@@ -53,7 +61,7 @@ export const FIELDS = {
   "conflicts": defaulted(
     kind.choice(...CONFLICT_POLICIES),
     "siblings",
-    "Whether concurrent writes are all kept, or only the last one; must be the same at every node",
+    "Whether concurrent writes are all kept, or only the last one; fixed when the cluster is created",
   ),
   "heartbeat.fanout": defaulted(kind.integer(1, 16), 2, "Number of nodes that get gossip at each heartbeat"),
   "heartbeat.interval": defaulted(kind.integer(10, 60_000, "MS"), 500, "Milliseconds between heartbeats"),

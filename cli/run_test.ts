@@ -485,3 +485,21 @@ Deno.test("secret new: it writes a secret that is long enough, and a different o
   assertMatch(a.written.get("a")!, /^[\w=-]{43,}\n$/);
   assert(a.written.get("a") !== b.written.get("a"));
 });
+
+Deno.test("rebalance sends its request, and its plan names the new zones and weights", async () => {
+  const done = await denamo("rebalance", { admin: { rebalance: CHANGED } });
+  assertEquals([done.code, done.asked.at(-1)], [0, ["rebalance", {}]]);
+  const updates = [{ id: "1".repeat(32), zone: "b", weight: 2 }];
+  const preview = {
+    ok: true,
+    epoch: 3,
+    members: 3,
+    moves: [],
+    bytes: 0,
+    estimateMs: 1,
+    violations: [],
+    updates,
+  };
+  const planned = await denamo("rebalance --plan", { admin: { preview }, interactive: true });
+  assertMatch(planned.stdout, /11111111 gets zone b and weight 2/);
+});

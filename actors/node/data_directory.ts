@@ -2,7 +2,7 @@ import { createHash } from "node:crypto";
 import { type Acceptor, acceptorOf } from "../ring_manager/commit.ts";
 import type { OperatorOptions } from "../operator/options.ts";
 import { decodeAcceptor, encodeAcceptor } from "../ring_manager/commit_codec.ts";
-import { createRing, type Ring } from "../ring_manager/ring.ts";
+import { applyUpdates, checkMember, createRing, type Ring } from "../ring_manager/ring.ts";
 import { putId } from "../objects/layout.ts";
 import { NO_ROUNDS, type Rounds } from "../replica_store/collection_rounds.ts";
 import { decodeUtf8, encodeUtf8, putU64, toHex, u64At } from "../runtime/bytes.ts";
@@ -16,6 +16,7 @@ import { savedTrust, trustRecord } from "./trust_record.ts";
 const VOTE = "vote";
 const ASKED = "asked";
 const ROUNDS = "collection";
+const CONFLICTS = "conflicts";
 /** The journal key under which a backup records whether its node had all acknowledged writes. */
 const WAS_COMPLETE = "was-whole";
 
@@ -112,21 +113,34 @@ export async function ringOf(
   journal: NodeJournal,
   address: string,
 ): Promise<Ring> {
+  const policy: Fact = [CONFLICTS, encodeUtf8(settings.conflicts)];
   if (journal.get(VOTE) !== null) {
     const vote = loadVote(journal);
     const ring = checkKept(vote.ring, settings, journal, address);
     if (ring !== vote.ring) await saveVote(journal, encodeAcceptor(acceptorOf(ring)));
+    // A damaged journal may have lost the policy. If saving fails, the node tries again at its next start.
+    if (journal.get(CONFLICTS) === null) await journal.set(...policy).catch(() => {});
+    const self = applyUpdates(ring.members, ring.change?.updates).find(({ id }) => id === journal.identity);
+    if (self !== undefined && (self.zone !== settings.zone || self.weight !== settings.weight)) {
+      environment.log.warn("the configured zone and weight are not in effect until denamo rebalance is run", {
+        configured: { zone: settings.zone, weight: settings.weight },
+        inEffect: { zone: self.zone, weight: self.weight },
+      });
+    }
     return ring;
   }
   const { cluster, partitions, quorum: { n }, zone, weight } = settings;
   const clusterId = toHex(environment.random.bytes(16));
   const member = { id: journal.identity, address, zone, weight };
   const ring = createRing({ clusterId, cluster, n, partitions, member });
-  await journal.set(VOTE, encodeAcceptor(acceptorOf(ring)));
+  await journal.setAll([[VOTE, encodeAcceptor(acceptorOf(ring))], policy]);
   return ring;
 }
 
-/** Throws if the settings contradict the ring. If the node is the only member, its address in the ring is updated. */
+/**
+ * Throws if the settings contradict those with which the cluster was created. If the node is the only member, its
+ * address, zone and weight in the ring are updated, because no data has to move.
+ */
 function checkKept(ring: Ring, settings: Settings, journal: NodeJournal, address: string): Ring {
   const differs = (what: string, configured: unknown, was: unknown) =>
     new Error(
@@ -137,7 +151,16 @@ function checkKept(ring: Ring, settings: Settings, journal: NodeJournal, address
   if (ring.partitions !== settings.partitions) {
     throw differs("partitions =", settings.partitions, ring.partitions);
   }
+  const policy = journal.get(CONFLICTS);
+  if (policy !== null && decodeUtf8(policy) !== settings.conflicts) {
+    throw differs("conflicts =", settings.conflicts, decodeUtf8(policy));
+  }
   const self = ring.members.find((member) => member.id === journal.identity);
-  if (self === undefined || self.address === address || ring.members.length > 1) return ring;
-  return { ...ring, epoch: ring.epoch + 1, members: [{ ...self, address }] };
+  if (self === undefined) return ring;
+  const { zone, weight } = settings;
+  const member = { ...self, address, zone, weight };
+  const fault = checkMember(member);
+  if (fault !== null) throw new RangeError(fault);
+  const isSame = self.address === address && self.zone === zone && self.weight === weight;
+  return isSame || ring.members.length > 1 ? ring : { ...ring, epoch: ring.epoch + 1, members: [member] };
 }

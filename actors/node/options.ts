@@ -24,11 +24,14 @@ export interface NodeOptions {
   readonly seeds?: readonly string[];
   /** The failure zone. The replicas of a key are in different zones if there are enough zones. Default `default`. */
   readonly zone?: string;
-  /** How many partitions the node gets, relative to other nodes. Default 1. */
+  /**
+   * How many partitions the node gets, relative to other nodes. Default 1. If a member is started with another zone or
+   * weight, it reports a problem until `denamo rebalance` has moved the data.
+   */
   readonly weight?: number;
   /** The number of partitions Q, which is fixed when the cluster is created. Default 256. */
   readonly partitions?: number;
-  /** The policy for concurrent writes. Every node must have the same setting. Default `siblings`. */
+  /** The policy for concurrent writes, which is fixed when the cluster is created. Default `siblings`. */
   readonly conflicts?: ConflictPolicy;
   /**
    * `n`: the number of replicas N, which is fixed when the cluster is created. `r` and `w`: the default R and W of

@@ -4,9 +4,11 @@ import type { CoordinatorProtocol, CoordinatorStatus } from "../coordinator/coor
 import type { GossiperProtocol } from "../gossiper/gossiper_protocol.ts";
 import type { MemberView } from "../gossiper/membership.ts";
 import type { HintStoreProtocol, HintStoreStatus } from "../handoff/handoff_protocol.ts";
+import type { NodeId } from "../objects/ids.ts";
 import type { ReplicaStoreStatus } from "../replica_store/store_protocol.ts";
 import type { CurrentRing } from "../ring_manager/ring_protocol.ts";
 import type { ProcessFigures } from "../runtime/real/process.ts";
+import { askSettings } from "./moving.ts";
 import type { OperatorActorProtocol } from "./operator_protocol.ts";
 import { ASK, type Link, type LinksProtocol, type Operator, type RuntimeFigures } from "./options.ts";
 import { type Facts, findProblems, type Reach } from "./problems.ts";
@@ -49,7 +51,7 @@ export class Health {
 
   /**
    * Returns the node's state. Rejects if one of the node's actors does not answer. If `asksOthers` is true, also asks
-   * other members whether they may vote on membership changes.
+   * other members for their settings, and whether they may vote on membership changes.
    */
   async look({ asksOthers = false } = {}): Promise<Look> {
     const { context, options, ringManager, replicaStore } = this.self;
@@ -63,8 +65,12 @@ export class Health {
     ]);
     const [runtime, process] = [options.runtime(), options.process()];
     const seen = { current, store, hints, coordinator, news, links, runtime, process };
-    const reports = asksOthers ? await this.#reports(seen) : new Map();
-    const facts = this.#factsOf(seen, await this.#incomplete(seen), reports);
+    const asked = asksOthers ? this.#membersToAsk(seen) : [];
+    const [reports, settings] = await Promise.all([
+      this.#reports(asked),
+      askSettings(this.self, asked, REPORT),
+    ]);
+    const facts = { ...this.#factsOf(seen, await this.#incomplete(seen), reports), settings };
     return {
       ...seen,
       verdict: this.#memory.verdictFor(findProblems(facts), context.environment.clock.now()),
@@ -99,13 +105,16 @@ export class Health {
     }
   }
 
-  /** Asks live members for their problems. A node that cannot vote on ring changes asks all, to count the voters. */
-  async #reports({ news, links, runtime }: Seen): Promise<Facts["reports"]> {
+  /** Chooses live members to ask. A node that cannot vote on ring changes asks all, to count the voters. */
+  #membersToAsk({ news, links, runtime }: Seen): NodeId[] {
     // Skip the other members just after the start, when tools poll this node's health very often.
-    if (runtime.status.uptimeMs < LOOK_MS && !runtime.hasLostVote) return new Map();
+    if (runtime.status.uptimeMs < LOOK_MS && !runtime.hasLostVote) return [];
     const connected = new Set(links.filter((link) => link.connected).map(({ node }) => node));
-    const asked = news.filter(({ node, liveness }) => liveness === "alive" && connected.has(node))
+    return news.filter(({ node, liveness }) => liveness === "alive" && connected.has(node))
       .map(({ node }) => node).sort().slice(0, runtime.hasLostVote ? Infinity : MOST_ASKED);
+  }
+
+  async #reports(asked: readonly NodeId[]): Promise<Facts["reports"]> {
     const answers = await Promise.all(
       asked.map((node) =>
         this.self.context.ref<OperatorActorProtocol>({ node, actor: "operator" }).ask("summary", {}, REPORT)
@@ -128,7 +137,7 @@ export class Health {
     { current: { ring, isFenced }, store, hints, coordinator, news, links, runtime }: Seen,
     incomplete: ReadonlySet<number>,
     reports: Facts["reports"],
-  ): Facts {
+  ): Omit<Facts, "settings"> {
     const { options, candidacy } = this.self;
     const { node, member, directory, quorum, seeds, budget, addresses } = options;
     const members = addresses.located(ring.members);

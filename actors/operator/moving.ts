@@ -1,6 +1,6 @@
 /**
- * Leaving, removing a lost member, cancelling a change, and previews of all changes. Joining and replacing start at the
- * new node: see `join.ts`. `actors/repair/mover.ts` completes every change that has begun.
+ * Leaving, removing a lost member, rebalancing, cancelling a change, and previews of all changes. Joining and replacing
+ * start at the new node: see `join.ts`. `actors/repair/mover.ts` completes every change that has begun.
  */
 
 import { sleep } from "../runtime/periodic.ts";
@@ -12,10 +12,18 @@ import { type Ballot, unchanged } from "../ring_manager/commit.ts";
 import { cancelChange, giveUp, incomingOf } from "../ring_manager/moves.ts";
 import { type Change, plan, type Violation } from "../ring_manager/plan.ts";
 import type { Refusal } from "../ring_manager/ring_protocol.ts";
-import type { Motion, Ring } from "../ring_manager/ring.ts";
+import { applyUpdates, type Motion, type Ring } from "../ring_manager/ring.ts";
 import { propose } from "../ring_manager/vote.ts";
-import { ASK, type Operator } from "./options.ts";
-import type { ChangeOutcome, MovesView, Planned, Preview, PreviewRequest } from "./operator_protocol.ts";
+import { type MemberSettings, pendingUpdates } from "./member_settings.ts";
+import { ASK, type Operator, type OperatorOptions } from "./options.ts";
+import type {
+  ChangeOutcome,
+  MovesView,
+  OperatorActorProtocol,
+  Planned,
+  Preview,
+  PreviewRequest,
+} from "./operator_protocol.ts";
 
 /** How long a node tries to get a membership change agreed, including retries after losing to other proposers. */
 export const CHANGE_MS = 20_000;
@@ -26,6 +34,7 @@ const UNDER_WAY = "change-under-way";
 /** The estimated time for the votes on all steps of a membership change. Copying the data takes extra time. */
 const STEPS_MS = 3_000;
 const WEIGH = { timeoutMs: 1_000 };
+const SETTINGS = { timeoutMs: 1_000 };
 
 export const EMPTY_ONLY = "a node must be empty to become a member";
 
@@ -169,6 +178,67 @@ export async function forceRemove(self: Operator, id: NodeId, alive: boolean, pl
   return refusal(UNDER_WAY, message);
 }
 
+export function ownSettings(
+  { member: { zone, weight }, conflicts, quorum: { r, w } }: OperatorOptions,
+): MemberSettings {
+  return { zone, weight, conflicts, r, w };
+}
+
+/** Returns the settings of this node, and of those `others` that answer in time. */
+export async function askSettings(
+  { context, options }: Operator,
+  others: readonly NodeId[],
+  limit: { readonly timeoutMs: number },
+): Promise<Map<NodeId, MemberSettings>> {
+  const all = new Map([[options.node, ownSettings(options)]]);
+  await Promise.all(
+    others.filter((node) => node !== options.node).map(async (node) => {
+      const operator = context.ref<OperatorActorProtocol>({ node, actor: "operator" });
+      const settings = await operator.ask("settings", {}, limit).catch(() => null);
+      if (settings !== null) all.set(node, settings);
+    }),
+  );
+  return all;
+}
+
+/** Returns the settings of all members. Refuses if a member does not answer, because its zone would be a guess. */
+async function allSettings(self: Operator, ring: Ring): Promise<Map<NodeId, MemberSettings> | Refusal> {
+  const ids = ring.members.map(({ id }) => id);
+  const settings = await askSettings(self, ids, SETTINGS);
+  const silent = addressesOf(self, ring, ids.filter((id) => !settings.has(id)));
+  if (silent === "") return settings;
+  return refusal(
+    "unreachable",
+    `all members must tell their zone and weight; these do not answer: ${silent}`,
+  );
+}
+
+/**
+ * Gives all members the zones and weights of their settings, in one change. A change for each member would move more
+ * data, and could fill a disk: the first member of a second zone gets a copy of every partition.
+ */
+export async function rebalance(self: Operator, planned: Planned): Promise<ChangeOutcome> {
+  const settings = await allSettings(self, await currentRing(self));
+  if (!(settings instanceof Map)) return settings;
+  const changeOf = (members: Ring["members"]) =>
+    ({ kind: "rebalance", updates: pendingUpdates(members, settings) }) as const;
+  const isDone = (ring: Ring) => {
+    const change = changeOf(applyUpdates(ring.members, ring.change?.updates));
+    if (change.updates.length > 0) return false;
+    if (ring.change !== null) return isRebalancing(ring.change);
+    const again = plan(ring, change);
+    return again.ok && again.moves.length === 0;
+  };
+  const wish = asPlanned(planned, (ring) => wishFor(self, ring, changeOf(ring.members)));
+  return outcomeOf(await agree(self, isDone, wish));
+}
+
+/** Whether a change is a rebalancing. The rest of a cancelled change looks similar, but copies nothing. */
+function isRebalancing({ joining, leaving, updates, motions }: NonNullable<Ring["change"]>): boolean {
+  if (joining !== null || leaving !== null) return false;
+  return updates !== undefined || motions.some(({ phase }) => phase === "copying");
+}
+
 export async function cancel(self: Operator): Promise<ChangeOutcome> {
   const begun = (await currentRing(self)).change;
   if (begun === null) return refusal("no-change", "no membership change is under way");
@@ -205,12 +275,17 @@ export async function preview(self: Operator, request: PreviewRequest): Promise<
   if (known !== null) return await previewAt(self, known, request);
   const id = request.id ?? node;
   const member = request.member ?? own;
+  const ring = await currentRing(self);
+  const settings = kind === "rebalance" ? await allSettings(self, ring) : new Map<NodeId, MemberSettings>();
+  if (!(settings instanceof Map)) return settings;
+  const updates = pendingUpdates(ring.members, settings);
   const change: Change = kind === "join"
     ? { kind, member }
+    : kind === "rebalance"
+    ? { kind, updates }
     : kind === "replace"
     ? { kind, id, member, isGone: await isAway(self, id) }
     : { kind, id };
-  const ring = await currentRing(self);
   const planned = plan(ring, change, (member) => addresses.of(member));
   if (!planned.ok && planned.code === UNDER_WAY && change.kind === "force-remove") {
     const message =
@@ -232,6 +307,7 @@ export async function preview(self: Operator, request: PreviewRequest): Promise<
     bytes,
     estimateMs: STEPS_MS + Math.ceil(1000 * bytes / Math.max(1, bytesPerS) / Math.max(1, receivers)),
     violations: [...planned.violations.map(inWords), ...await whyImpossibleNow(self, ring, planned.next)],
+    ...(updates.length > 0 && { updates }),
   };
 }
 
@@ -273,13 +349,14 @@ export async function movesView(self: Operator, ring: Ring): Promise<MovesView |
   const copying = change.motions.filter(({ phase }) => phase === "copying");
   const bytesOf = (motion: Motion) => incomingOf(ring, motion).length * (weights.get(motion.partition) ?? 0);
   const bytesLeft = copying.reduce((sum, motion) => sum + bytesOf(motion), 0);
-  const { since, joining, leaving, gone, motions } = change;
+  const { since, joining, leaving, gone, motions, updates } = change;
   const isGone = leaving !== null && gone.includes(leaving);
   const settling = motions.length - copying.length;
   const hintsLeft = leaving === null || isGone ? null : await hintsAt(self, leaving);
   const alive = await believedAlive(self);
   const away = ring.members.map(({ id }) => id).filter((id) => !alive.has(id) && !gone.includes(id));
-  return { since, joining, leaving, isGone, copying: copying.length, settling, bytesLeft, hintsLeft, away };
+  const progress = { copying: copying.length, settling, bytesLeft, hintsLeft, away };
+  return { since, joining, leaving, isGone, ...(updates && { updates }), ...progress };
 }
 
 async function hintsAt({ context }: Operator, node: NodeId): Promise<number | null> {

@@ -15,7 +15,16 @@ import { admit } from "./admit.ts";
 import { Backups } from "./backups.ts";
 import { Health, LOOK_MS } from "./health.ts";
 import { askAgain, join, lookAgain, planToAsk, rejoin } from "./join.ts";
-import { cancel, currentRing, forceRemove, inquire, leave, preview } from "./moving.ts";
+import {
+  cancel,
+  currentRing,
+  forceRemove,
+  inquire,
+  leave,
+  ownSettings,
+  preview,
+  rebalance,
+} from "./moving.ts";
 import { ASK, Candidacy, type Operator, type OperatorOptions } from "./options.ts";
 import { Reports } from "./overview.ts";
 import type { OperatorActorProtocol } from "./operator_protocol.ts";
@@ -73,6 +82,8 @@ export function operator(options: OperatorOptions): ActorSpec<OperatorActorProto
         replace: ({ known, old, ...planned }) => join(self, known, old, planned),
         leave: (planned) => leave(self, planned),
         forceRemove: ({ id, alive = false, ...planned }) => forceRemove(self, id, alive, planned),
+        rebalance: (planned) => rebalance(self, planned),
+        settings: () => ownSettings(options),
         cancel: () => cancel(self),
         restoreVotes: () => restoreVotes(self),
         preview: (request) => preview(self, request),

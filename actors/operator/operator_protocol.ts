@@ -17,9 +17,10 @@ import type { ItemsRequest, Listed, ListedItems, ListRequest } from "../listing/
 import type { HintStoreStatus } from "../handoff/handoff_protocol.ts";
 import type { Move } from "../ring_manager/plan.ts";
 import type { Refusal } from "../ring_manager/ring_protocol.ts";
-import type { Member } from "../ring_manager/ring.ts";
+import type { Member, MemberUpdate } from "../ring_manager/ring.ts";
 import type { BackupBegun, BackupProgress } from "./backups.ts";
 import type { Explanation } from "./explain_answer.ts";
+import { settingsShape } from "./member_settings.ts";
 import { type Overview, summaryShape } from "./overview.ts";
 import type { Verdict } from "./verdict.ts";
 import { type ProtocolOf, record } from "../runtime/shape.ts";
@@ -147,8 +148,8 @@ export type VotesOutcome = { readonly ok: true; readonly restored: number } | Re
 
 /** A question about the effects of a membership change. */
 export type PreviewRequest = {
-  readonly kind: "join" | "leave" | "replace" | "force-remove";
-  /** The member that leaves. Null means the node that receives this request. Not used for `join`. */
+  readonly kind: "join" | "leave" | "replace" | "force-remove" | "rebalance";
+  /** The member that leaves. Null means the receiver of this request. Not used for `join` and `rebalance`. */
   readonly id: NodeId | null;
   /** The node that joins. Null means the node that receives this request. */
   readonly member: Member | null;
@@ -167,6 +168,8 @@ export type Preview = {
   readonly estimateMs: number;
   /** Warnings for the user: drawbacks of the change, such as too few replicas, and anything that blocks it now. */
   readonly violations: readonly string[];
+  /** The members that get another zone or weight; absent if there are none. */
+  readonly updates?: readonly MemberUpdate[];
 } | Refusal;
 
 /** The progress of a membership change. */
@@ -176,6 +179,8 @@ export type MovesView = {
   readonly joining: NodeId | null;
   readonly leaving: NodeId | null;
   readonly isGone: boolean;
+  /** The members that get another zone or weight when the change is complete; absent if there are none. */
+  readonly updates?: readonly MemberUpdate[];
   readonly copying: number;
   /** The number of partitions that are copied, but wait until all their owners know the new ring. */
   readonly settling: number;
@@ -209,6 +214,8 @@ export type OperatorProtocol = {
   leave: [Planned, ChangeOutcome];
   /** Removes a member that will not come back. `alive`: removes the member even if this node considers it alive. */
   forceRemove: [{ id: NodeId; alive?: boolean } & Planned, ChangeOutcome];
+  /** Gives every member the zone and the weight of its settings, and moves the partitions to match them. */
+  rebalance: [Planned, ChangeOutcome];
   /** Cancels the running membership change. Partitions that have not moved yet stay with their old owners. */
   cancel: [Record<never, never>, ChangeOutcome];
   /** Lets members that were restored from a backup vote on ring changes again: see `restore_votes.ts`. */
@@ -233,6 +240,8 @@ export type OperatorProtocol = {
 export const OPERATOR_MESSAGES = {
   /** Returns a short report about this node. */
   summary: { body: record({}), reply: summaryShape },
+  /** Returns the settings of this node that concern the whole cluster. */
+  settings: { body: record({}), reply: settingsShape },
 };
 
 /** All messages to the operator: from people and tools, from other members, and from this node. */

@@ -19,6 +19,8 @@ import {
   run,
   startAgain,
 } from "./advice.ts";
+import type { MemberSettings } from "./member_settings.ts";
+import { settingsProblems } from "./settings_problems.ts";
 import { type Finding, type Help, type Problem, type ProblemCode, worstFirst } from "./verdict.ts";
 
 /** How this node reaches a member. `unreachable`: gossip says that it is alive, but there is no connection to it. */
@@ -43,6 +45,8 @@ export interface Facts {
   readonly hasLostVote: boolean;
   /** The problems that other members report. Contains only members that were asked and have answered. */
   readonly reports: ReadonlyMap<NodeId, readonly Problem[]>;
+  /** The settings of this node, and of the members that were asked and have answered. */
+  readonly settings: ReadonlyMap<NodeId, MemberSettings>;
   /** Why writes to the replica store, or to the node's other files, fail: a full disk or an earlier I/O error. */
   readonly refusing: { readonly store: string | null; readonly others: string | null };
   readonly damagedFiles: number;
@@ -91,6 +95,7 @@ export function findProblems(facts: Facts): Finding[] {
     noVotingMajority(facts),
     noVote(facts),
     ...othersWithoutVote(facts),
+    ...settingsProblems(facts),
     clockOff(facts),
     paused(facts),
     tooFewMembers(facts),

@@ -77,6 +77,14 @@ Deno.test("problems: while a lost member is replaced, the advice is to wait, and
   assertEquals(replaced?.help.map(({ command }) => command), ["denamo watch -p 3001"]);
 });
 
+Deno.test("problems: copies that share a zone although another zone has none are reported", () => {
+  const members = [...MEMBERS, { ...MEMBERS[0]!, id: "4".repeat(32), address: "127.0.0.1:3004", zone: "y" }];
+  const ring = { ...RING, members, owners: [[0, 1, 3], ...RING.owners.slice(1)] };
+  assertEquals(findProblems({ ...WELL, ring }).map(({ message }) => message), [
+    "the copies of 3 of 4 partitions are in fewer zones than they could be",
+  ]);
+});
+
 Deno.test("health report: it shows how long each problem has lasted, and omits a problem such as an unreachable member for the first seconds", () => {
   const memory = new Memory();
   const down = findProblems({ ...WELL, reach: new Map([[MEMBERS[2]!.id, "down"]]) });

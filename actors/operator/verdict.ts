@@ -28,6 +28,8 @@ export type ProblemCode =
   | "no-voting-majority"
   | "clock-off"
   | "paused"
+  | "rebalance-needed"
+  | "settings-differ"
   | "under-replicated";
 
 /** A problem of a node. */

@@ -40,7 +40,7 @@
 
 import type { NodeId } from "../objects/ids.ts";
 import type { Refusal } from "./ring_protocol.ts";
-import { type Member, type Motion, ownersOf, type Ring, type RingChange } from "./ring.ts";
+import { applyUpdates, type Member, type Motion, ownersOf, type Ring, type RingChange } from "./ring.ts";
 
 /** A member's report on how far it is with a membership change. */
 export type MoveReport = {
@@ -65,7 +65,7 @@ export type MoveReports = ReadonlyMap<NodeId, MoveReport>;
 export function beginChange(
   ring: Ring,
   next: Ring,
-  transition: Pick<RingChange, "joining" | "leaving" | "gone">,
+  transition: Pick<RingChange, "joining" | "leaving" | "gone" | "updates">,
 ): Ring {
   const members = [...ring.members, ...next.members.filter(({ id }) => !has(ring.members, id))]
     .sort((a, b) => a.id < b.id ? -1 : 1);
@@ -105,7 +105,8 @@ export function nextRing(ring: Ring, reports: MoveReports, core = MOVES_CORE): R
   }
   const epoch = ring.epoch + 1;
   if (motions.length === 0 && core.isEmptied(ring, reports)) {
-    return without({ ...ring, epoch, owners, change: null }, ring.change.leaving);
+    const members = applyUpdates(ring.members, ring.change.updates);
+    return without({ ...ring, epoch, members, owners, change: null }, ring.change.leaving);
   }
   if (!isNew) return null;
   return { ...ring, epoch, owners, change: { ...ring.change, motions } };
@@ -193,7 +194,7 @@ export function sourcesOf(ring: Ring, partition: number, node: NodeId): NodeId[]
 /**
  * Returns the ring that cancels the change under way. Partitions that are still being copied stay with their old
  * owners. If no partition has new owners yet, a joining node is removed from the ring; otherwise it stays a member. A
- * leaving member stays.
+ * leaving member stays. All members keep their old zones and weights.
  */
 export function cancelChange(ring: Ring): { readonly ok: true; readonly next: Ring } | Refusal {
   const { change } = ring;
@@ -216,7 +217,7 @@ export function cancelChange(ring: Ring): { readonly ok: true; readonly next: Ri
   if (ring.owners.some(hasOtherSize) || motions.some(({ others }) => hasOtherSize(others))) {
     return tooLate("some partitions already have a new number of copies, and all must have the same number");
   }
-  const rest = { ...change, joining: null, leaving: null, motions };
+  const rest = { since: change.since, gone: change.gone, joining: null, leaving: null, motions };
   return { ok: true, next: { ...ring, epoch, change: motions.length === 0 ? null : rest } };
 }
 

@@ -8,14 +8,16 @@ import { LIMITS } from "../runtime/limits.ts";
 import { claim, type Ownership } from "./claim.ts";
 import { beginChange } from "./moves.ts";
 import type { Refusal } from "./ring_protocol.ts";
-import { checkMember, type Member, type Ring } from "./ring.ts";
+import { applyUpdates, checkMember, type Member, type MemberUpdate, type Ring } from "./ring.ts";
 
 export type Change =
   | { readonly kind: "join"; readonly member: Member }
   | { readonly kind: "leave"; readonly id: NodeId }
   /** `member` replaces the member `id`. `isGone` is true if the old member cannot hand over its data. */
   | { readonly kind: "replace"; readonly id: NodeId; readonly member: Member; readonly isGone?: boolean }
-  | { readonly kind: "force-remove"; readonly id: NodeId };
+  | { readonly kind: "force-remove"; readonly id: NodeId }
+  /** The members stay, and some get new zones or weights. Without `updates`, this only evens out the ownership. */
+  | { readonly kind: "rebalance"; readonly updates: readonly MemberUpdate[] };
 
 /** A partition that has to be copied to another node. */
 export type Move = {
@@ -52,7 +54,8 @@ export function plan(
   if (refusal !== null) return refusal;
   const joining = "member" in change ? change.member : null;
   const leaving = "id" in change ? change.id : null;
-  const members = ring.members.filter(({ id }) => id !== leaving);
+  const updates = "updates" in change ? change.updates.toSorted((a, b) => a.id < b.id ? -1 : 1) : [];
+  const members = applyUpdates(ring.members, updates).filter(({ id }) => id !== leaving);
   if (joining !== null) members.push(joining);
   members.sort((a, b) => a.id < b.id ? -1 : 1);
   if (members.length * ring.partitions > LIMITS.claimCells) {
@@ -70,7 +73,8 @@ export function plan(
   const next: Ring = { ...ring, epoch: ring.epoch + 1, members, owners, removed };
   const isGone = change.kind === "force-remove" || change.kind === "replace" && change.isGone === true;
   const gone = isGone && leaving !== null ? [leaving] : [];
-  const begun = beginChange(ring, next, { joining: joining?.id ?? null, leaving, gone });
+  const transition = { joining: joining?.id ?? null, leaving, gone, ...(updates.length > 0 && { updates }) };
+  const begun = beginChange(ring, next, transition);
   return { ok: true, next, begun, moves: movesBetween(ring, next), violations: violationsOf(next) };
 }
 
@@ -89,6 +93,10 @@ function refuse(ring: Ring, change: Change, addressOf: (member: Member) => strin
   if (ring.change !== null) {
     const message = "another membership change is under way; wait for its end, or cancel it";
     return refused("change-under-way", message);
+  }
+  if (change.kind === "rebalance") {
+    const fault = applyUpdates(ring.members, change.updates).map(checkMember).find((one) => one !== null);
+    return fault === undefined ? null : refused("bad-member", fault);
   }
   if (ring.removed.length >= LIMITS.removedMembers) {
     return refused("too-large", `a cluster can remove at most ${LIMITS.removedMembers} members`);

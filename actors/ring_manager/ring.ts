@@ -24,6 +24,15 @@ export type Member = {
   readonly weight: number;
 };
 
+/** A new zone and weight for a member. */
+export type MemberUpdate = Pick<Member, "id" | "zone" | "weight">;
+
+/** Returns the members with their new zones and weights. */
+export function applyUpdates(members: readonly Member[], updates: readonly MemberUpdate[] = []): Member[] {
+  const byId = new Map(updates.map(({ id, zone, weight }) => [id, { zone, weight }]));
+  return members.map((member) => ({ ...member, ...byId.get(member.id) }));
+}
+
 /**
  * A partition that is moving to new owners (`moves.ts`). In the phase `copying`, the old owners serve reads, and the
  * field `others` lists the new owners. In the phase `settling`, the new owners serve reads, and `others` lists the old
@@ -45,6 +54,11 @@ export type RingChange = {
   /** Members that will never come back, sorted. Nothing is copied from them, and the change does not wait for them. */
   readonly gone: readonly NodeId[];
   readonly motions: readonly Motion[];
+  /**
+   * The zones and weights that members get when the change is complete, sorted by id; absent if there are none. Until
+   * then the ring keeps the old ones. So after a cancelled change, it names no zones that its owners do not follow.
+   */
+  readonly updates?: readonly MemberUpdate[];
 };
 
 /** An assignment of partitions to members, numbered by its epoch. */
@@ -226,6 +240,8 @@ function checkChange(ring: Ring): string | null {
   if (!isAscending(gone)) return "the ids of lost members are not sorted, or one is listed twice";
   if (joining !== null && joining === leaving) return `${joining} joins and leaves`;
   if (motions.length === 0 && leaving === null) return "a change with nothing to move";
+  const updateFault = checkUpdates(members, change.updates);
+  if (updateFault !== null) return updateFault;
   const copies = copiesOf(ring);
   const moving = new Set<number>();
   let last = -1;
@@ -243,6 +259,15 @@ function checkChange(ring: Ring): string | null {
   }
   const stays = owners.findIndex((list, partition) => list.includes(leaver) && !moving.has(partition));
   return stays < 0 ? null : `partition ${stays} stays with the member that leaves`;
+}
+
+function checkUpdates(members: readonly Member[], updates: RingChange["updates"]): string | null {
+  if (updates === undefined) return null;
+  const ids = updates.map(({ id }) => id);
+  if (ids.length === 0 || !isAscending(ids)) return "the updated members are not sorted, or there are none";
+  const stranger = ids.find((id) => !members.some((member) => member.id === id));
+  if (stranger !== undefined) return `${stranger} is updated, but is not a member`;
+  return applyUpdates(members, updates).map(checkMember).find((fault) => fault !== null) ?? null;
 }
 
 function isCount(value: number, most: number): boolean {

@@ -9,13 +9,14 @@
  * id   cluster id                            id, f64 weight, text address, text zone
  * text cluster name                     u32  removed ids, then each id, ascending
  * u64  epoch                            per partition a list of owners
- * u8   n                                u8   1 when a change is under way, else 0; the change
+ * u8   n                                u8   0 at rest; 1 and a change; or 2, a change and its updates
  * u32  partitions                       u32  CRC-32C of everything before it
  *
  * a list of owners   u8 how many, then u16 each: indexes of members
  * a change           u64 epoch in which it began; joining and leaving member, each u8 1 and an id, or u8 0; u16 members
  *                    that never come back, then each id, ascending; u32 partitions that move, then for each, ascending:
  *                    u32 partition, u8 phase (0 copying, 1 settling), a list of owners (`others` in `ring.ts`)
+ * updates            u16 members, then per member, ascending by id: id, f64 weight, text zone
  * ```
  *
  * Format 1 cannot describe a membership change. Its lists of owners have no length, because each has min(n, members)
@@ -33,6 +34,7 @@ import { checkRing, type Member, type Motion, type Ring, type RingChange } from 
 const FORMAT = 2;
 const FORMAT_OF_REST = 1;
 const CHECKSUM_BYTES = 4;
+const [AT_REST, CHANGING, UPDATING] = [0, 1, 2];
 
 /** Identifies a ring in gossip: its epoch, and the CRC-32C of its bytes. */
 export type RingDigest = { readonly epoch: number; readonly checksum: number };
@@ -60,7 +62,7 @@ export function encodeRing(ring: Ring): Uint8Array<ArrayBuffer> {
   writer.u32(ring.removed.length);
   for (const id of ring.removed) writer.hex(id);
   for (const owners of ring.owners) writeOwners(writer, owners);
-  writer.u8(ring.change === null ? 0 : 1);
+  writer.u8(ring.change === null ? AT_REST : ring.change.updates === undefined ? CHANGING : UPDATING);
   if (ring.change !== null) writeChange(writer, ring.change);
   writer.u32(crc32c(writer.result));
   return writer.result.slice();
@@ -71,7 +73,8 @@ function writeOwners(writer: ByteWriter, owners: readonly number[]): void {
   for (const owner of owners) writer.u16(owner);
 }
 
-function writeChange(writer: ByteWriter, { since, joining, leaving, gone, motions }: RingChange): void {
+function writeChange(writer: ByteWriter, change: RingChange): void {
+  const { since, joining, leaving, gone, motions, updates } = change;
   writer.u64(since);
   for (const id of [joining, leaving]) {
     writer.u8(id === null ? 0 : 1);
@@ -84,6 +87,13 @@ function writeChange(writer: ByteWriter, { since, joining, leaving, gone, motion
     writer.u32(partition);
     writer.u8(phase === "copying" ? 0 : 1);
     writeOwners(writer, others);
+  }
+  if (updates === undefined) return;
+  writer.u16(updates.length);
+  for (const { id, weight, zone } of updates) {
+    writer.hex(id);
+    writer.f64(weight);
+    writer.name(zone);
   }
 }
 
@@ -148,12 +158,15 @@ function readRing(reader: ByteReader): Ring {
   const owners = isOld
     ? reader.many(partitions, 2 * copies, () => reader.many(copies, 2, () => reader.u16()))
     : reader.many(partitions, 3, () => readOwners(reader));
-  const change = !isOld && reader.flag() ? readChange(reader) : null;
+  const change = isOld ? null : readChange(reader);
   reader.done();
   return { clusterId, cluster, epoch, n, partitions, members, owners, removed, change };
 }
 
-function readChange(reader: ByteReader): RingChange {
+function readChange(reader: ByteReader): RingChange | null {
+  const state = reader.u8();
+  if (state === AT_REST) return null;
+  if (state > UPDATING) throw new LayoutError(`expected 0, 1 or 2 before a change, not ${state}`);
   const since = reader.u64();
   const joining = reader.flag() ? reader.hex(16) : null;
   const leaving = reader.flag() ? reader.hex(16) : null;
@@ -163,7 +176,10 @@ function readChange(reader: ByteReader): RingChange {
     const phase = reader.flag() ? "settling" : "copying";
     return { partition, phase, others: readOwners(reader) };
   });
-  return { since, joining, leaving, gone, motions };
+  const change = { since, joining, leaving, gone, motions };
+  if (state === CHANGING) return change;
+  const readUpdate = () => ({ id: reader.hex(16), weight: reader.f64(), zone: reader.name() });
+  return { ...change, updates: reader.many(reader.u16(), 26, readUpdate) };
 }
 
 function readOwners(reader: ByteReader): number[] {

@@ -185,7 +185,7 @@ Deno.test("ring codec: bytes that break a rule of the format are refused with a 
     [0, [0], "unknown format"],
     [28, [0], "N is 0"],
     [29, [0xff, 0xff, 0xff, 0xff], "does not fit"],
-    [body.length - 1, [2], "2 where 0 or 1"],
+    [body.length - 1, [3], "0, 1 or 2 before a change, not 3"],
     [body.length, [0], "too many"],
   ];
   for (const [at, bytes, words] of wrong) {

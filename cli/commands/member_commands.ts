@@ -1,3 +1,4 @@
+import { zoneAndWeight } from "../../actors/operator/member_settings.ts";
 import type { MovesView, Preview, PreviewRequest } from "../../actors/operator/operator_protocol.ts";
 import { answer, command, type Context, show, WHERE } from "../command.ts";
 import { required, toggled } from "../flags.ts";
@@ -35,11 +36,12 @@ async function showPlan(
 }
 
 function planInWords(preview: Extract<Preview, { ok: true }>): string {
-  const { epoch, members, moves, bytes, estimateMs, violations } = preview;
+  const { epoch, members, moves, bytes, estimateMs, violations, updates = [] } = preview;
   const receivers = Map.groupBy(moves, ({ to }) => to);
   return [
     `the cluster will have ${counted(members, "member")}; ${counted(moves.length, "transfer")} to make, ` +
     `about ${size(bytes)}, about ${duration(estimateMs)} (planned at ring epoch ${epoch})`,
+    ...updates.map((update) => `  ${brief(update.id)} gets ${zoneAndWeight(update)}`),
     ...[...receivers].map(([to, some]) => `  ${brief(to)} receives ${counted(some.length, "partition")}`),
     ...violations.map((violation) => `  ! ${violation}`),
   ].join("\n") + "\n";
@@ -79,10 +81,11 @@ async function untilMoved(client: NodeClient, { terminal }: Context, isLeaving: 
 
 /** Describe the progress of a membership change. `nameOf` returns the name of a member for people. */
 export function movesInWords(moves: MovesView, nameOf: (id: string) => string = brief): string {
-  const { joining, leaving, isGone, copying, settling, bytesLeft, hintsLeft, away } = moves;
+  const { joining, leaving, isGone, copying, settling, bytesLeft, hintsLeft, away, updates } = moves;
   const who = [
     ...joining === null ? [] : [`${nameOf(joining)} joins`],
     ...leaving === null ? [] : [`${nameOf(leaving)} ${isGone ? "is removed" : "leaves"}`],
+    ...joining === null && leaving === null && (copying > 0 || updates !== undefined) ? ["rebalancing"] : [],
   ];
   const left = copying + settling === 0
     ? "everything has moved"
@@ -179,6 +182,23 @@ export const forceRemove = command({
     const id = await memberOf(client, name!);
     if (flags.plan) return await showPlan(client, context, { kind: "force-remove", id });
     const { epoch, partitions } = accepted(await client.admin("forceRemove", { id, alive: flags.alive }));
+    await finish(flags, client, context, { epoch, partitions });
+  },
+});
+
+export const rebalance = command({
+  name: "rebalance",
+  summary: "Give all members the zones and weights of their settings, and move the partitions to match",
+  details:
+    "First change zone or weight in the settings of the nodes, and restart them one after the other. Then run this\n" +
+    "command once, at any member. All members must be up. They serve requests while the partitions move. The\n" +
+    "command also evens out the partitions after a cancelled change.",
+  examples: ["rebalance -p 3001 --plan", "rebalance -p 3001 --wait"],
+  flags: { ...WHERE, ...CHANGE },
+  async run(flags, context) {
+    await using client = await connectTo(flags, context);
+    if (flags.plan) return await showPlan(client, context, { kind: "rebalance" });
+    const { epoch, partitions } = accepted(await client.admin("rebalance", {}));
     await finish(flags, client, context, { epoch, partitions });
   },
 });

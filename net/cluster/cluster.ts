@@ -180,12 +180,13 @@ export class Cluster implements AsyncDisposable {
     });
   }
 
-  /** Start the node with this index, for the first time or again with the data in its directory. */
-  async start(index: number): Promise<Node> {
+  /** Start the node with this index, or start it again with its data. `changed` has options for this start only. */
+  async start(index: number, changed: NodeOptions = {}): Promise<Node> {
     const machine = this.#machine(index);
     if (machine.node) throw new Error(`node ${index} runs already`);
     const path = this.simulation ? SIMULATED_PATH : `${this.#directory}/node_${index + 1}`;
-    const { node = {}, cores = {} } = this.#options;
+    const { cores = {} } = this.#options;
+    const node = { ...this.#options.node, ...changed };
     const own = typeof cores === "function" ? cores(index) : cores;
     const options: NodeOptions = {
       logLevel: "silent",

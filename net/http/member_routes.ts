@@ -103,6 +103,13 @@ export function memberRoutes(operators: Operators, own: string): readonly Route[
       make: (call, planned, { id }) =>
         operators.ask(call, "forceRemove", { id, alive: call.query.alive ?? false, ...planned }),
     }),
+    ...both({
+      kind: "rebalance",
+      summary: "Give all members the zones and weights of their settings",
+      description: "All members must answer. Partitions move while all members serve requests.",
+      query: {},
+      make: (call, planned) => operators.ask(call, "rebalance", planned),
+    }),
     route("POST /v1/members/cancel", {
       summary: "Cancel the membership change that is under way",
       description: "Partitions that have moved stay where they are. Only administrators may do this.",

@@ -195,7 +195,7 @@ export const SCHEMAS = {
     bytes: number,
     estimateMs: number,
     violations: described(list(string), "Problems after the change, and reasons why it is impossible now."),
-  }),
+  }, { updates: list(record({ id: string, zone: string, weight: number })) }),
   Changed: record({ epoch: integer }, { partitions: integer, members: list(record(member)) }),
   Restored: record({ restored: integer }),
   Traces: described(list(list(span)), "The steps of each request. The one without a parent is the request."),

@@ -59,6 +59,8 @@ Deno.test({
       client = await until("a node answers", () => connect());
       await until("five members", isWhole);
       assertEquals(JSON.parse(await operator.runUntil(1, members)).members.length, 5);
+      const { members: placed } = await client.admin("ring", {});
+      assertEquals(placed.map(({ zone }) => zone).sort(), MEMBERS.map((host) => `rack${host}`));
       await operator.run(1, addUser);
       operator.copy(OUTSIDE, USER);
       assertMatch(await operator.runUntil(OUTSIDE, putAndGet), /hello$/);

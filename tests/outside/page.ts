@@ -67,7 +67,8 @@ export class Operator {
 
   /** Write the settings file of a host. Others reach the node at `address`. */
   configure(host: number, settings: string, address = this.#hosts.address(host)): void {
-    const text = JSON.stringify({ ...JSON.parse(this.on(host, settings)), advertise: `${address}:3001` });
+    const own = { advertise: `${address}:3001`, zone: `rack${host}` };
+    const text = JSON.stringify({ ...JSON.parse(this.on(host, settings)), ...own });
     Deno.writeTextFileSync(this.on(host, "/etc/denamo/denamo.json"), text);
   }
 }

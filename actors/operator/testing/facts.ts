@@ -5,6 +5,7 @@
  */
 
 import { createRing, type Ring } from "../../ring_manager/ring.ts";
+import type { MemberSettings } from "../member_settings.ts";
 import type { Facts } from "../problems.ts";
 
 /** The members, with their ids and addresses. */
@@ -25,6 +26,8 @@ export const RING: Ring = {
   owners: [[0, 1, 2], [1, 2, 0], [2, 0, 1], [0, 1, 2]],
 };
 
+const SETTINGS: MemberSettings = { zone: "z", weight: 1, conflicts: "siblings", r: 2, w: 2 };
+
 /** The facts that the first member knows when everything is well. */
 export const WELL: Facts = {
   node: A,
@@ -40,6 +43,7 @@ export const WELL: Facts = {
   isMoved: false,
   hasLostVote: false,
   reports: new Map(),
+  settings: new Map([[A, SETTINGS], [B, SETTINGS]]),
   refusing: { store: null, others: null },
   damagedFiles: 0,
   incomplete: new Set(),
@@ -115,6 +119,12 @@ export const CASES: readonly (readonly [codes: readonly string[], change: Partia
   [["no-vote"], { hasLostVote: true }],
   [["no-vote"], { reports: new Map([[B, [NO_VOTE]]]) }],
   [["no-voting-majority", "no-vote", "no-vote"], { hasLostVote: true, reports: new Map([[B, [NO_VOTE]]]) }],
+  [["rebalance-needed"], { settings: new Map([[A, { ...SETTINGS, zone: "y" }]]) }],
+  [["rebalance-needed"], { settings: new Map([[A, SETTINGS], [B, { ...SETTINGS, weight: 2 }]]) }],
+  [["settings-differ"], {
+    settings: new Map([[A, SETTINGS], [B, { ...SETTINGS, conflicts: "last-write-wins" }]]),
+  }],
+  [["settings-differ"], { settings: new Map([[A, SETTINGS], [B, { ...SETTINGS, r: 3, w: 1 }]]) }],
   [["clock-off"], { clockAheadMs: -60_000 }],
   [["paused"], { isPaused: true }],
   [["under-replicated"], { ring: LONE, reach: new Map() }],

@@ -147,6 +147,8 @@ function Change({ change, members }) {
     ? `${nameOf(joining)} joins`
     : leaving !== null
     ? `${nameOf(leaving)} ${isGone ? "is removed" : "leaves"}`
+    : copying > 0 || change.updates !== undefined
+    ? "Rebalancing"
     : null;
   const left = copying > 0
     ? `${counted(copying, "partition")} to copy, about ${size(bytesLeft)}`

@@ -83,7 +83,7 @@ const REQUESTS = {
   backupProgress: { body: record({ number: integer(1) }) },
   preview: {
     body: record({
-      kind: oneOf("join", "leave", "replace", "force-remove"),
+      kind: oneOf("join", "leave", "replace", "force-remove", "rebalance"),
       id: nullable(hexId(16)),
       member: nullable(member),
       known: nullable(address),
@@ -93,6 +93,7 @@ const REQUESTS = {
   replace: { body: record({ known: address, old: hexId(16), ...planned }), isChange: true },
   leave: { body: record(planned), isChange: true },
   forceRemove: { body: record({ id: hexId(16), alive: optional(flag), ...planned }), isChange: true },
+  rebalance: { body: record(planned), isChange: true },
   cancel: { body: nothing, isChange: true },
   restoreVotes: { body: nothing, isChange: true },
   admit: {
