@@ -3,7 +3,7 @@ import type { Paint } from "./paint.ts";
 
 /** The permissions that denamo needs from Deno. Only the commands `cluster` and `demo` need `run`, to start nodes. */
 export const PERMISSIONS: readonly string[] =
-  "--no-prompt --allow-net --allow-read --allow-write --allow-env --allow-run".split(" ");
+  "--no-prompt --allow-net --allow-read --allow-write --allow-env --allow-run --allow-sys=statfs".split(" ");
 
 /** Enlarges the young generation of V8's heap. This makes writes cheaper in CPU time, but uses more memory. */
 export const V8_FLAGS = "--v8-flags=--min-semi-space-size=64,--max-semi-space-size=64";

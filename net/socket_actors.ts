@@ -70,7 +70,7 @@ export function outsideOf(materials: Materials, ports: Ports): Outside {
       },
     },
     onRequest: (elapsedMs) => figures.durations.observe(elapsedMs),
-    status: () => ({ openHttp, traces: traces?.status ?? null }),
+    status: () => ({ openHttp, certificates: httpPort?.certificates ?? [], traces: traces?.status ?? null }),
     peers: peers({
       facts,
       control,

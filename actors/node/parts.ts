@@ -54,7 +54,7 @@ export interface Outside
   extends Pick<NodeParts, "peers" | "listeners">, Pick<OperatorOptions, "dashboard" | "others"> {
   /** Called with the duration of each client request, for the metrics. */
   onRequest(elapsedMs: number): void;
-  status(): Pick<NodeStatus, "openHttp" | "traces">;
+  status(): Pick<NodeStatus, "openHttp" | "certificates" | "traces">;
 }
 
 /** Reads a node's identity, ring and users from its journal, and creates the objects that its actors share. */

@@ -217,6 +217,7 @@ export function reserveDisk(disk: Disk, reserve: Reserve, isForLogs: () => boole
     list: (directory) => disk.list(directory),
     exists: (path) => disk.exists(path),
     birthMs: (path) => disk.birthMs(path),
+    space: (directory) => disk.space(directory),
     link: (from, to) => attempt(to, 0, () => disk.link(from, to)),
     makeDirectory: (path) => attempt(path, 0, () => disk.makeDirectory(path)),
     syncDirectory: (directory) => disk.syncDirectory(directory),

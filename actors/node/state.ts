@@ -184,7 +184,7 @@ export class NodeState {
   /** Returns the figures for the node's status report that concern the whole process, and not a single actor. */
   figures(
     system: ActorSystem,
-    others: Pick<NodeStatus, "clockAheadMs" | "openHttp" | "traces">,
+    others: Pick<NodeStatus, "clockAheadMs" | "openHttp" | "certificates" | "traces">,
   ): RuntimeFigures {
     const { deadLetters, remoteLost, perActor } = system.stats();
     const { isConfirmed, mayVote } = this.trust.now;
@@ -199,6 +199,7 @@ export class NodeState {
         (isMoved && !isConfirmed ? MOVED : null),
       status: {
         ...others,
+        space: this.environment.disk.space(this.settings.path),
         votes: mayVote,
         uptimeMs: Math.round(this.environment.clock.now() - this.#startedAt),
         messages: { deadLetters, lostToPeers: remoteLost },

@@ -1,5 +1,6 @@
 /** The questions and commands that people and tools send to a node. Replies are plain data, ready for JSON. */
 
+import type { DiskSpace } from "../runtime/environment.ts";
 import type { ProcessFigures } from "../runtime/real/process.ts";
 import type { Span, TraceExportStatus } from "../runtime/tracing.ts";
 import type { AccessStatus, UserChange, UserOutcome } from "../access/access_protocol.ts";
@@ -65,6 +66,16 @@ export type ActorStatus = {
   readonly refused: number;
 };
 
+/** A TLS certificate that a node uses. */
+export type CertificateStatus = {
+  /** The setting that names the certificate's file. A file may hold several certificates. */
+  readonly setting: string;
+  /** The subject of the certificate, such as `CN=node1.example`. */
+  readonly subject: string;
+  /** When the certificate expires, in milliseconds since 1970. */
+  readonly expiresMs: number;
+};
+
 /** The node's status report: the answer to `status`. */
 export type NodeStatus = {
   readonly version: string;
@@ -77,6 +88,10 @@ export type NodeStatus = {
   readonly clockAheadMs: number | null;
   /** The address of the node's HTTP port, if other machines can reach that port without TLS; otherwise null. */
   readonly openHttp: string | null;
+  /** The certificates from the node's settings. Those that it derives from the cluster's secret never expire. */
+  readonly certificates: readonly CertificateStatus[];
+  /** The space on the disk of the data directory; null if it is unknown. The reserve counts as used. */
+  readonly space: DiskSpace | null;
   /**
    * `serving`, or a code for why the node does not serve normally: `draining`, `misplaced` (it belongs in another
    * cluster), `joining`, `ring-changing`, `not-whole` (it may lack acknowledged writes), `moving`, `under-replicated`,

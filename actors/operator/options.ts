@@ -55,7 +55,16 @@ export interface OtherNodes {
   identify(address: string): Promise<Announcement & { readonly clusterId: string }>;
 }
 
-type RuntimeStatus = "uptimeMs" | "votes" | "clockAheadMs" | "openHttp" | "traces" | "messages" | "actors";
+type RuntimeStatus =
+  | "uptimeMs"
+  | "votes"
+  | "clockAheadMs"
+  | "openHttp"
+  | "certificates"
+  | "space"
+  | "traces"
+  | "messages"
+  | "actors";
 
 export interface RuntimeFigures
   extends Pick<Facts, "isStopping" | "isConfirmed" | "isMoved" | "hasLostVote"> {

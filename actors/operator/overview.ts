@@ -42,6 +42,8 @@ export type NodeSummary = {
   readonly dashboard: string | null;
   readonly keys: number;
   readonly diskBytes: number;
+  /** The free space on the disk of the data directory; null if it is unknown. */
+  readonly freeBytes: number | null;
   readonly hints: readonly HintTarget[];
   /** The process's total processor time and, below, its memory use; null for a simulated node. */
   readonly cpuMs: number | null;
@@ -74,6 +76,7 @@ const report = record({
   dashboard: nullable(text(LIMITS.nameBytes)),
   keys: figure,
   diskBytes: figure,
+  freeBytes: nullable(figure),
   hints: list(record({ node: hexId(16), count: figure, bytes: figure }), LIMITS.members),
   cpuMs: nullable(figure),
   residentBytes: nullable(figure),

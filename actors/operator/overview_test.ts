@@ -38,7 +38,7 @@ const summary = (more: Partial<NodeSummary> = {}): NodeSummary => ({
     equalMs: 0,
     dashboard: null,
   },
-  ...{ keys: 1, diskBytes: 1, hints: [], cpuMs: 0, residentBytes: 1, ...more },
+  ...{ keys: 1, diskBytes: 1, freeBytes: 1, hints: [], cpuMs: 0, residentBytes: 1, ...more },
 });
 const problem = (code: Problem["code"], member: string | null, message: string): Problem => (
   { code, member, severity: "degraded", message, forMs: 5, help: [] }

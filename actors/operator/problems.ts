@@ -6,6 +6,7 @@ import type { NodeId } from "../objects/ids.ts";
 import { majority } from "../ring_manager/commit.ts";
 import { isGone, isStaying, receiversOf } from "../ring_manager/moves.ts";
 import { effectiveQuorum, type Member, ownersOf, type Ring, underReplicated } from "../ring_manager/ring.ts";
+import type { DiskSpace } from "../runtime/environment.ts";
 import { LIMITS } from "../runtime/limits.ts";
 import {
   addNode,
@@ -20,6 +21,7 @@ import {
   startAgain,
 } from "./advice.ts";
 import type { MemberSettings } from "./member_settings.ts";
+import type { CertificateStatus } from "./operator_protocol.ts";
 import { settingsProblems } from "./settings_problems.ts";
 import { type Finding, type Help, type Problem, type ProblemCode, worstFirst } from "./verdict.ts";
 
@@ -49,6 +51,12 @@ export interface Facts {
   readonly settings: ReadonlyMap<NodeId, MemberSettings>;
   /** Why writes to the replica store, or to the node's other files, fail: a full disk or an earlier I/O error. */
   readonly refusing: { readonly store: string | null; readonly others: string | null };
+  readonly space: DiskSpace | null;
+  /** The size of the replica store on the disk. */
+  readonly storeBytes: number;
+  readonly certificates: readonly CertificateStatus[];
+  /** This machine's time, in milliseconds since 1970. */
+  readonly wallMs: number;
   readonly damagedFiles: number;
   readonly incomplete: ReadonlySet<number>;
   readonly hints: readonly HintTarget[];
@@ -74,6 +82,13 @@ const VOTE_MS = 5_000;
 const HINTS_MS = 60_000;
 /** Failed requests are reported only if there were at least 10 recent requests, and at least 1 in 10 has failed. */
 const FEW_REQUESTS = 10;
+/** A disk is reported if less than this share of it is free. */
+const LOW_SHARE = 0.15;
+/** A large disk that mostly holds other files is not reported while it has this much room, and the store can double. */
+const AMPLE_BYTES = 5 * 2 ** 30;
+const DAY_MS = 86_400_000;
+/** A certificate is reported this long before it expires. Tools that renew certificates usually act at 30 days. */
+const CERTIFICATE_MS = 28 * DAY_MS;
 const DISK_PROBLEMS: readonly ProblemCode[] = ["disk-full", "poisoned"];
 const NO_VOTE = "has no vote on membership changes, because its data directory may have lost an earlier vote";
 
@@ -85,6 +100,8 @@ export function findProblems(facts: Facts): Finding[] {
     requestsFail(facts),
     writesHeldUp(facts),
     ...refusals(facts),
+    diskLow(facts),
+    certificateExpires(facts),
     unconfirmed(facts),
     ...members(facts),
     noMajority(facts),
@@ -217,6 +234,34 @@ function refusals({ refusing: { store, others }, directory }: Facts): Finding[] 
     found.push(degraded(code, `${what} takes no writes (${why})`, [help]));
   }
   return found;
+}
+
+function diskLow(facts: Facts): Finding | null {
+  const { space, storeBytes, directory } = facts;
+  if (space === null || refusals(facts).some(({ code }) => code === "disk-full")) return null;
+  const { freeBytes, totalBytes } = space;
+  if (freeBytes >= Math.min(LOW_SHARE * totalBytes, Math.max(AMPLE_BYTES, storeBytes))) return null;
+  const free = `${Math.floor(freeBytes / 2 ** 20)} MiB (${Math.floor(100 * freeBytes / totalBytes)} %)`;
+  const help = {
+    purpose: "make room, or add a node, before writes are refused",
+    command: `df -h ${directory}`,
+  };
+  return degraded("disk-low", `the disk is almost full: ${free} are free`, [help]);
+}
+
+/** Reports the certificate that expires first, if it does so soon. */
+function certificateExpires({ certificates, wallMs, address }: Facts): Finding | null {
+  const [first] = certificates.toSorted((a, b) => a.expiresMs - b.expiresMs);
+  if (first === undefined || first.expiresMs - wallMs > CERTIFICATE_MS) return null;
+  const { setting, subject, expiresMs } = first;
+  const days = Math.floor((expiresMs - wallMs) / DAY_MS);
+  const when = days < 0
+    ? "has expired"
+    : `expires in ${days === 0 ? "less than a day" : counted(days, "day")}`;
+  const purpose =
+    `replace the certificate in the file of ${setting}; no restart is needed; then check it with`;
+  const message = `the certificate "${subject}" in ${setting} ${when}`;
+  return degraded("certificate-expires", message, [run("health", address, purpose)]);
 }
 
 function unconfirmed(facts: Facts): Finding | null {

@@ -96,3 +96,27 @@ Deno.test("health report: it shows how long each problem has lasted, and omits a
   assertEquals(ages(down, 63_000), [0]);
   assertEquals([ages(cut, 70_000), ages(cut, 74_000), ages(cut, 76_000)], [[], [], [6_000]]);
 });
+
+Deno.test("problems: a disk is reported below 15 % of free space, unless the store has ample room on it", () => {
+  const codes = (free: number, total: number, store: number) => {
+    const space = { freeBytes: free * 2 ** 30, totalBytes: total * 2 ** 30 };
+    return findProblems({ ...WELL, space, storeBytes: store * 2 ** 30 }).map(({ code }) => code).join();
+  };
+  assertEquals([codes(1.6, 10, 8), codes(1.4, 10, 8), codes(140, 1000, 800)], ["", "disk-low", "disk-low"]);
+  assertEquals([codes(50, 1000, 1), codes(4, 1000, 1)], ["", "disk-low"]);
+});
+
+Deno.test("problems: the certificate that expires first is reported from 28 days before, and after it has expired", () => {
+  const certificates = [
+    { setting: "http.authority", subject: "CN=root", expiresMs: 0 },
+    ...WELL.certificates,
+  ];
+  const said = (day: number) => findProblems({ ...WELL, certificates, wallMs: day * 86_400_000 })[0]?.message;
+  const name = 'the certificate "CN=root" in http.authority';
+  assertEquals([-29, -27, -0.5, 0.5].map(said), [
+    undefined,
+    `${name} expires in 27 days`,
+    `${name} expires in less than a day`,
+    `${name} has expired`,
+  ]);
+});

@@ -123,6 +123,7 @@ export async function summary({ options, context }: Operator, health: Health): P
     dashboard: options.dashboard,
     keys: store.engine.keys,
     diskBytes: store.engine.diskBytes,
+    freeBytes: runtime.status.space?.freeBytes ?? null,
     hints: hints.targets,
     cpuMs: process?.cpuMs ?? null,
     residentBytes: process?.residentBytes ?? null,

@@ -88,6 +88,14 @@ export interface Lock {
   release(): void;
 }
 
+/** The space of a file system. */
+export interface DiskSpace {
+  /** The bytes that this process can still write. */
+  readonly freeBytes: number;
+  /** The used bytes plus `freeBytes`. Blocks that only root may use do not count. */
+  readonly totalBytes: number;
+}
+
 /** Files and directories. Paths use `/`. Every failure is a {@link DiskError}. */
 export interface Disk {
   /** Open a file. */
@@ -101,6 +109,8 @@ export interface Disk {
    * file or renaming it does not change this time. A copy of the file has its own creation time.
    */
   birthMs(path: string): number | null;
+  /** The space of the file system that holds `directory`; null if it is unknown or unlimited. Never fails. */
+  space(directory: string): DiskSpace | null;
   /** Rename a file atomically. A file that already has the new name is replaced. */
   rename(from: string, to: string): void;
   /** Give a file a second name (a hard link). Fails with `exists` if the name is taken. */

@@ -3,7 +3,14 @@
  * an open file can still be used after all its names have been removed.
  */
 
-import { type Disk, DiskError, type DiskFile, type Lock, type OpenOptions } from "./environment.ts";
+import {
+  type Disk,
+  DiskError,
+  type DiskFile,
+  type DiskSpace,
+  type Lock,
+  type OpenOptions,
+} from "./environment.ts";
 
 /** The file or directory that a path leads to. */
 export type Entry<File> = File | "directory";
@@ -75,6 +82,10 @@ export abstract class TreeDisk<File extends { readonly birthMs: number | null }>
   exists(path: string): boolean {
     this.begin("exists", path);
     return this.tree.get(this.normalize(path)) !== undefined;
+  }
+
+  space(_directory: string): DiskSpace | null {
+    return null;
   }
 
   birthMs(path: string): number | null {

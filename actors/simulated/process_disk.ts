@@ -1,6 +1,6 @@
 /** The simulated disk as one process uses it. */
 
-import { type Disk, DiskError, type DiskFile, type Lock } from "../runtime/environment.ts";
+import { type Disk, DiskError, type DiskFile, type DiskSpace, type Lock } from "../runtime/environment.ts";
 import { TreeDisk } from "../runtime/tree_disk.ts";
 import type { DiskFaults } from "./disk.ts";
 import type { Events, Process } from "./events.ts";
@@ -56,6 +56,15 @@ export class ProcessDisk extends TreeDisk<SimulatedFile> {
       held = false;
     };
     return { release };
+  }
+
+  override space(): DiskSpace | null {
+    const { faults: { capacityBytes }, names } = this.parts;
+    if (capacityBytes === Infinity) return null;
+    let usedBytes = 0;
+    for (const file of names.files()) usedBytes += file.view().length;
+    const freeBytes = Math.max(0, Math.floor(capacityBytes) - usedBytes);
+    return { freeBytes, totalBytes: usedBytes + freeBytes };
   }
 
   protected override begin(operation: keyof Disk, path: string): void {

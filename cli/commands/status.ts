@@ -47,7 +47,7 @@ export function showStatus(status: NodeStatus, paint: Paint): string {
 
 /** Returns the rows of the table that describes the node. Rows without text are left out. */
 function facts(status: NodeStatus, paint: Paint): [name: string, text: string][] {
-  const { coordinator, store, copies, repair, messages, connections, openHttp } = status;
+  const { coordinator, store, copies, repair, messages, connections, openHttp, space, certificates } = status;
   const { engine } = store;
   const alarm = (count: number, text: string) => count > 0 ? "  " + paint.red(text) : "";
   const failures = Object.entries(coordinator.failures).filter(([, count]) => count > 0)
@@ -75,12 +75,17 @@ function facts(status: NodeStatus, paint: Paint): [name: string, text: string][]
     ["repair", repaired(repair)],
     ["tombstones", tombstones(status, paint)],
     ["disk", disk(engine)],
+    ["free space", space === null ? "unknown" : `${size(space.freeBytes)} of ${size(space.totalBytes)}`],
     ["moves", status.moves === null ? "" : paint.yellow(movesInWords(status.moves))],
     ["background", showBackground(status.background, paint)],
     ["hints", hintsHeld(status.hints, paint)],
     ["connections", `${counted(connections.clients, "client")}, ${counted(connections.peers, "peer")}`],
     ["users", status.access.users === 0 ? "" : usersKnown(status.access, paint)],
     ["http", openHttp === null ? "" : paint.yellow(`other machines can read ${openHttp} without encryption`)],
+    ...certificates.map(({ setting, subject, expiresMs }): [string, string] => [
+      "certificate",
+      `${subject} in ${setting}, valid until ${new Date(expiresMs).toISOString().slice(0, 10)}`,
+    ]),
     ["messages", `${counted(messages.deadLetters, "dead letter")}, ${messages.lostToPeers} lost in transit`],
   ];
   return rows.filter(([, text]) => text !== "");

@@ -89,6 +89,7 @@ Deno.test("status: it shows the state of the node, and everything that may need 
       ],
       "hints       2 held, 2.0 KiB (33333333 2, 2.0 KiB), 3 taken, 1 delivered",
       "disk        100 B in 1 file, 40 B dead, 60 B to be rewritten, 3.3 writes per sync",
+      "free space  900 B of 1000 B",
     ]
   ) assert(shown.includes(part), part);
   assertEquals(shown.trimEnd().split("\n").at(-1)!.split(/ +/), ["coordinator", "12345", "0", "0", "1"]);

@@ -53,6 +53,39 @@ groups:
           summary: "{{ $labels.instance }} has too much to do"
           description: "Its timers run late. Add a node, or give this one a faster processor."
 
+      - alert: DenamoDiskLow
+        expr: denamo_problems{code="disk-low"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is almost full"
+          description: "denamo status shows the free space. Make room, or add a node."
+
+      - alert: DenamoDiskFillsUp
+        expr: |
+          predict_linear(denamo_disk_free_bytes[1h], 4 * 3600) < 0
+            and denamo_disk_free_bytes < 0.4 * denamo_disk_size_bytes
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "At this rate, the disk of {{ $labels.instance }} is full within four hours"
+          description: "denamo status shows the free space. Make room, or add a node."
+
+      - alert: DenamoDiskFull
+        expr: denamo_problems{code="disk-full"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is full"
+          description: "The node refuses new values. Make room; no restart is needed."
+
+      - alert: DenamoCertificateExpires
+        expr: denamo_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+        labels: { severity: critical }
+        annotations:
+          summary: "A certificate in {{ $labels.setting }} of {{ $labels.instance }} has less than a week left"
+          description: "denamo status names it. Replace it in its file; no restart is needed."
+
       - alert: DenamoHintsRefused
         expr: increase(denamo_hints_refused_total[10m]) > 0
         labels: { severity: warning }

@@ -50,6 +50,7 @@ export type {
   ActorStatus,
   AdmitOutcome,
   Candidate,
+  CertificateStatus,
   ChangeOutcome,
   ClusterState,
   JoinOutcome,
@@ -80,3 +81,4 @@ export type { HttpOptions } from "../../actors/node/options.ts";
 export type { EngineStats, SyncPolicy } from "../../storage/engine.ts";
 export type { ProcessFigures } from "../../actors/runtime/real/process.ts";
 export type { TraceExportStatus } from "../../actors/runtime/tracing.ts";
+export type { DiskSpace } from "../../actors/runtime/environment.ts";

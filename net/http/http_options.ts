@@ -1,5 +1,6 @@
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { formatAddress, isLoopback, parseAddress } from "../../actors/runtime/address.ts";
+import type { CertificateStatus } from "../../actors/operator/operator_protocol.ts";
 import type { HttpOptions } from "../../actors/node/options.ts";
 
 /** Returns the address of the HTTP port if other machines can use it without encryption; otherwise null. */
@@ -37,6 +38,21 @@ export function validate({ certificate, key, authority }: HttpOptions): void {
   const own = parsed("key", () => createPrivateKey(key));
   if (authority !== undefined) parsed("authority", () => new X509Certificate(authority));
   if (!shown.checkPrivateKey(own)) throw new RangeError("http.key does not belong to http.certificate");
+}
+
+/** Lists every certificate of a chain and of a bundle of authorities. Throws a `RangeError` if one is invalid. */
+export function certificatesOf(options: Pick<HttpOptions, "certificate" | "authority">): CertificateStatus[] {
+  return (["certificate", "authority"] as const).flatMap((name) =>
+    (options[name]?.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? []).map((pem) => {
+      const setting = `http.${name}`;
+      try {
+        const { subject = "", validTo } = new X509Certificate(pem);
+        return { setting, subject: subject.replaceAll("\n", ", "), expiresMs: Date.parse(validTo) };
+      } catch {
+        throw new RangeError(`${setting} contains an invalid certificate`);
+      }
+    })
+  );
 }
 
 export function secureOptions({ certificate: cert = "", key = "", authority: ca }: HttpOptions) {

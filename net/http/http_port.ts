@@ -17,7 +17,8 @@ import { guard } from "../../actors/runtime/real/guard.ts";
 import { RealNetwork } from "../../actors/runtime/real/network.ts";
 import { definitely } from "../client/errors.ts";
 import { clientOf, doubtIn, type HttpClient, requestOf, writeAnswer } from "./socket_exchange.ts";
-import { secureOptions, validate } from "./http_options.ts";
+import type { CertificateStatus } from "../../actors/operator/operator_protocol.ts";
+import { certificatesOf, secureOptions, validate } from "./http_options.ts";
 import type { HttpOptions } from "../../actors/node/options.ts";
 import { failed, type HttpAnswer, HttpError, type HttpRequest, NO_MEMORY } from "./http_message.ts";
 import { ALIVE, ALIVE_PATH } from "./monitoring_routes.ts";
@@ -60,6 +61,8 @@ interface Connection {
 export class HttpPort {
   /** Answers the requests. The actor `http` sets it when it starts. */
   answer: Answerer = answerWithoutActor;
+  /** The certificates that the port uses now. */
+  certificates: readonly CertificateStatus[];
   readonly #server: Server;
   readonly #secure: SecureServer | null;
   /** The open connections. The first one has been unused for the longest time. */
@@ -73,6 +76,7 @@ export class HttpPort {
     readonly log: Log,
     { headersMs, requestMs }: typeof REQUEST_LIMITS,
   ) {
+    this.certificates = certificatesOf(options);
     const limits = {
       headersTimeout: headersMs,
       requestTimeout: requestMs,
@@ -129,7 +133,9 @@ export class HttpPort {
   renew(options: HttpOptions): void {
     if (this.#secure === null) return;
     validate(options);
+    const certificates = certificatesOf(options);
     this.#secure.setSecureContext(secureOptions(options));
+    this.certificates = certificates;
   }
 
   close(): void {

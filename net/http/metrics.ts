@@ -46,9 +46,11 @@ export function portMetrics(requests: RequestFigures, delays: Histogram): Metric
 }
 
 export function nodeMetrics(status: NodeStatus): Metrics {
-  const { verdict, coordinator, hints, repair, moves, background, actors, traces, process } = status;
+  const { verdict, coordinator, hints, repair, moves, background, actors, traces, process, space } = status;
   const { engine, tombstones, damage, notWhole } = status.store;
   const problems = Map.groupBy(verdict.problems, ({ code }) => code).entries();
+  const expiries = Map.groupBy(status.certificates, ({ setting }) => setting).entries()
+    .map(([setting, all]) => [setting, Math.min(...all.map(({ expiresMs }) => expiresMs)) / 1000] as const);
   const ofActors = (value: (actor: NodeStatus["actors"][number]) => number) =>
     labelled("actor", actors.map((actor) => [actor.name, value(actor)]));
   return {
@@ -76,6 +78,11 @@ export function nodeMetrics(status: NodeStatus): Metrics {
     denamo_keys: ["Keys that this node holds.", engine.keys],
     denamo_live_bytes: ["Bytes of keys and records that are live.", engine.liveBytes],
     denamo_disk_bytes: ["Bytes that the store takes on disk.", engine.diskBytes],
+    denamo_disk_free_bytes: ["Free space on the disk of the data directory.", space && space.freeBytes],
+    denamo_disk_size_bytes: [
+      "Used and free space on the disk of the data directory.",
+      space && space.totalBytes,
+    ],
     denamo_dead_bytes: ["Bytes on disk that no live key needs.", engine.deadBytes],
     denamo_compaction_debt_bytes: ["Bytes that compaction still has to rewrite.", engine.compactionDebtBytes],
     denamo_store_refuses_writes: [
@@ -112,6 +119,10 @@ export function nodeMetrics(status: NodeStatus): Metrics {
     denamo_copied_bytes_total: ["Bytes fetched from other owners.", status.copies.fetchedBytes],
     denamo_background_bytes_total: ["Bytes that repair and moves have read or sent.", background.spentBytes],
     denamo_background_paused: ["1 if an operator has paused background work.", background.isPaused ? 1 : 0],
+    denamo_certificate_expiry_timestamp_seconds: [
+      "When the first certificate in the file of each setting expires, in seconds since 1970.",
+      labelled("setting", expiries),
+    ],
     denamo_connections: ["Open connections.", labelled("kind", Object.entries(status.connections))],
     denamo_messages_lost_total: ["Messages to members that were not sent.", status.messages.lostToPeers],
     denamo_actor_restarts_total: ["Restarts of each actor.", ofActors(({ restarts }) => restarts)],

@@ -139,6 +139,8 @@ export const SCHEMAS = {
     copies: anything,
     collection: anything,
     hints: record({ count: integer, bytes: integer }),
+    space: orNull(record({ freeBytes: integer, totalBytes: integer })),
+    certificates: list(record({ setting: string, subject: string, expiresMs: integer })),
     process: orNull(record({ cpuMs: number, residentBytes: integer })),
     connections: record({ clients: integer, peers: integer }),
     actors: list(

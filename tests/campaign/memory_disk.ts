@@ -78,6 +78,10 @@ export class MemoryDisk implements Disk {
     return this.#entries.has(path);
   }
 
+  space(): null {
+    return null;
+  }
+
   birthMs(): number | null {
     return null;
   }

@@ -493,3 +493,42 @@ Deno.test("HTTP: with a secret, users log in over HTTPS, and may do what their r
   ]);
   assertEquals([await ask("admin", "/v1/keys/a", "PUT"), await ask("admin", "/v1/partitions")], [204, 200]);
 });
+
+Deno.test("HTTP: the verdict warns before a certificate or an authority expires, until it is replaced", async () => {
+  const authority = await newAuthority();
+  const [short, long] = [
+    await signedBy(authority, ["localhost"], 3),
+    await signedBy(authority, ["localhost"], 90),
+  ];
+  const port = freePorts(1)[0]!;
+  await using http = await HttpNode.start({ http: { port, ...short } });
+  await using client = await Client.connect(http.node.address);
+  const warning = async () =>
+    (await client.admin("status", {})).verdict.problems.find(({ code }) => code === "certificate-expires")
+      ?.message;
+  assertEquals(await warning(), 'the certificate "CN=localhost" in http.certificate expires in 2 days');
+  await http.node.renew({ http: { port, ...long, authority: authority.certificate } });
+  assertEquals(await warning(), undefined);
+  await http.node.renew({
+    http: { port, ...long, authority: authority.certificate + "\n" + short.certificate },
+  });
+  assertMatch(await warning() ?? "", /in http.authority expires in 2 days/);
+});
+
+Deno.test("HTTP: a node that the command starts may read its free disk space, and has it in its metrics", async () => {
+  using scratch = new Scratch();
+  const [port, httpPort] = freePorts(2);
+  await using server = new Server([
+    "-p",
+    `${port}`,
+    "--http-port",
+    `${httpPort}`,
+    "--storage-path",
+    scratch.path,
+  ]);
+  await server.serving();
+  assertMatch(
+    await (await fetch(`http://127.0.0.1:${httpPort}/metrics`)).text(),
+    /^denamo_disk_free_bytes [1-9]/m,
+  );
+});

@@ -7,7 +7,14 @@
  */
 
 import * as fs from "node:fs";
-import { type Disk, DiskError, type DiskFile, type Lock, type OpenOptions } from "../environment.ts";
+import {
+  type Disk,
+  DiskError,
+  type DiskFile,
+  type DiskSpace,
+  type Lock,
+  type OpenOptions,
+} from "../environment.ts";
 import { spareDescriptors } from "./descriptors.ts";
 import { fileErrorCode } from "./system_calls.ts";
 
@@ -124,6 +131,19 @@ export class RealDisk implements Disk {
 
   birthMs(path: string): number | null {
     return make(path, () => Deno.lstatSync(path).birthtime?.getTime() ?? null);
+  }
+
+  /** See {@link Disk.space}. Returns null without the permission `--allow-sys=statfs`, and never prompts for it. */
+  space(directory: string): DiskSpace | null {
+    try {
+      if (Deno.permissions.querySync({ name: "sys", kind: "statfs" }).state !== "granted") return null;
+      const { bsize, frsize = bsize, blocks, bfree, bavail }: fs.StatsFs & { frsize?: number } = fs
+        .statfsSync(directory);
+      const freeBytes = Math.max(0, bavail) * frsize;
+      return blocks === 0 ? null : { freeBytes, totalBytes: (blocks - bfree) * frsize + freeBytes };
+    } catch {
+      return null;
+    }
   }
 
   rename(from: string, to: string): void {

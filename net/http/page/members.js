@@ -15,6 +15,7 @@ const STATES = { alive: "alive", suspect: "does not answer", down: "down" };
 const COLUMNS = [
   { name: "Keys", meaning: "Keys that it holds", figure: ({ summary }) => summary.keys, text: number },
   { name: "Disk", meaning: "The size of its store", figure: ({ summary }) => summary.diskBytes, text: size },
+  { name: "Free", meaning: "Free space on its disk", figure: ({ summary }) => summary.freeBytes, text: size },
   {
     name: "Requests/s",
     meaning: "Requests that it takes from clients",

@@ -3,8 +3,9 @@
 import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
 import type { Verdict } from "../../../actors/operator/verdict.ts";
 import { Client } from "../../../net/client/client.ts";
+import { metricsText, nodeMetrics } from "../../../net/http/metrics.ts";
 import { Node } from "../../../net/node.ts";
-import { failureOf, onStage, type Stage } from "../stage.ts";
+import { failureOf, machine, onStage, type Stage } from "../stage.ts";
 
 async function verdictOf({ cluster }: Stage, index: number): Promise<Verdict> {
   const client = await cluster.connect({ to: [index] });
@@ -51,4 +52,27 @@ Deno.test("status: a node that cannot join reports this, and names the seed that
     assert(problems[0]!.message.includes("127.0.0.1:9"), problems[0]!.message);
     await client.close();
     await stranger.stop();
+  }));
+
+Deno.test("status: the verdict warns before the disk is full, and free space is in the status, the overview and the metrics", () =>
+  onStage({ nodes: 3 }, async (stage) => {
+    const { cluster, sleep, until } = stage;
+    const [client, other] = [await cluster.connect({ to: [0] }), await cluster.connect({ to: [1] })];
+    const disk = stage.world.disk(machine(0));
+    disk.faults.capacityBytes = disk.usedBytes + 1_000_000;
+    await until(async () => (await verdictOf(stage, 0)).severity === "healthy");
+    for (let n = 0; disk.faults.capacityBytes - disk.usedBytes > 100_000; n++) {
+      await client.set(`k${n}`, new Uint8Array(20_000));
+    }
+    await sleep(2_000);
+    const status = await client.admin("status", {});
+    assertEquals([status.verdict.severity, codesOf(status.verdict)], ["degraded", ["disk-low"]]);
+    const freeBytes = disk.faults.capacityBytes - disk.usedBytes;
+    assertEquals(status.space, { freeBytes, totalBytes: disk.faults.capacityBytes });
+    assert(metricsText(nodeMetrics(status)).includes(`\ndenamo_disk_free_bytes ${freeBytes}\n`));
+    const { members, problems } = await other.admin("overview", {});
+    assertEquals(members.find(({ id }) => id === status.node)!.summary!.freeBytes, freeBytes);
+    assertEquals(problems.map(({ code }) => code), ["disk-low"]);
+    disk.faults.capacityBytes *= 2;
+    await until(async () => (await verdictOf(stage, 0)).severity === "healthy");
   }));

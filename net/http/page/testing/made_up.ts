@@ -179,6 +179,7 @@ export class MadeUp {
       dashboard: `http://${member.address.replace(":3", ":808")}/`,
       keys: isNew ? 3_100 : 98_304 + this.#random.integer(9),
       diskBytes: isNew ? 4e6 : 131e6,
+      freeBytes: 42e9,
       hints: this.#down.map((node) => {
         const count = Math.min(30_000, Math.round(0.07 * busy * this.#absentMs(node) / EVERY_MS));
         return { node, count, bytes: 1_100 * count };
