@@ -14,7 +14,15 @@ import {
 } from "../../actors/runtime/shape.ts";
 import type { Requests } from "../port_requests.ts";
 import { readShownBytes } from "../shown_bytes.ts";
-import { contentTypeOf, contextOf, READ_TERMS, shownValues, termsOf, WRITE_TERMS } from "./key_routes.ts";
+import {
+  contentTypeOf,
+  contextOf,
+  contextText,
+  READ_TERMS,
+  shownValues,
+  termsOf,
+  WRITE_TERMS,
+} from "./key_routes.ts";
 import { type HttpRequest, NO_MEMORY, refusal, shownFailure } from "./http_message.ts";
 import { JSON_BYTES, readJson } from "./node_routes.ts";
 import { type Route, route } from "./route.ts";
@@ -41,6 +49,13 @@ const OPERATIONS = list(
   MOST_OPERATIONS,
 );
 
+/** The fields that each kind of operation reads, besides `op` and the key. */
+const FIELDS_READ: Readonly<Record<"get" | "put" | "delete", readonly string[]>> = {
+  get: [],
+  put: ["value", "value_base64", "context", "ttl", "contentType"],
+  delete: ["context"],
+};
+
 type Operation = ReturnType<typeof operationsIn>[number];
 
 export function batchRoute(requests: Pick<Requests, "get" | "put">): Route {
@@ -61,7 +76,7 @@ export function batchRoute(requests: Pick<Requests, "get" | "put">): Route {
           const all = { ...common, ...(w !== undefined && { w }), ...terms };
           const outcome = await requests.put(user, storedKeyOf(key), value, all);
           if (!outcome.ok) return shownFailure(outcome);
-          return { context: toHex(outcome.context), ...("sloppy" in outcome && { sloppy: true }) };
+          return { context: contextText(outcome.context), ...("sloppy" in outcome && { sloppy: true }) };
         }
         if (answerBytes <= ANSWER_BYTES) {
           const all = { ...common, ...(r !== undefined && { r }) };
@@ -91,6 +106,11 @@ function operationsIn(body: unknown) {
   }
   return listed.map((fields, at) => {
     const { op, context, ttl, contentType } = fields;
+    const read = ["op", "key", "key_base64", ...FIELDS_READ[op]];
+    const [unread] = Object.entries(fields).find(([name, value]) =>
+      value !== undefined && !read.includes(name)
+    ) ?? [];
+    if (unread !== undefined) throw refusal("bad-request", `[${at}]: ${op} takes no ${unread}`);
     const bytes = (name: string) => {
       const bytes = readShownBytes(name, fields);
       if (bytes !== null) return bytes;

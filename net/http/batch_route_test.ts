@@ -18,7 +18,7 @@ Deno.test("a batch has one result for each operation, and operations on one key 
   ]);
   assertEquals(results.slice(0, 7), [
     { context: "01" },
-    { context: "", values: [] },
+    { context: "00", values: [] },
     { context: "01", values: [{ value: "1", crc32c: 0, writtenMs: 1000 }] },
     { context: "02" },
     { context: "02", values: [{ value_base64: "/w==", crc32c: 0, writtenMs: 2000 }] },
@@ -73,4 +73,17 @@ Deno.test("if a batch runs out of memory for read results, its remaining reads a
   const answer = await sender([batchRoute(store)])("POST", "/v1/batch", { body, hold });
   const codes = JSON.parse(answer.text).map((result: { error?: { code: string } }) => result.error?.code);
   assertEquals(codes, [...Array(3).fill(undefined), ...Array(7).fill("overloaded"), undefined]);
+});
+
+Deno.test("a batch is refused if an operation has a field that it would ignore, or has a field twice", async () => {
+  const send = sender([batchRoute(new FakeStore())]);
+  for (
+    const [fields, problem] of [
+      ['"op":"get","value":"x"', /get takes no value/],
+      ['"op":"get","ttl":5', /get takes no ttl/],
+      ['"op":"delete","ttl":5', /delete takes no ttl/],
+      ['"op":"delete","value":"only this one"', /delete takes no value/],
+      ['"op":"get","\\u006fp":"delete"', /the field op is given twice/],
+    ] as const
+  ) assertMatch((await send("POST", "/v1/batch", { body: `[{"key":"a:{\\"",${fields}}]` })).text, problem);
 });

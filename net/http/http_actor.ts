@@ -17,7 +17,7 @@ import type { HttpPort } from "./http_port.ts";
 import { keyRoutes } from "./key_routes.ts";
 import { listRoute } from "./list_route.ts";
 import { memberRoutes } from "./member_routes.ts";
-import { failed, type HttpAnswer, HttpError, type HttpRequest, json, refusal } from "./http_message.ts";
+import { failed, type HttpAnswer, HttpError, type HttpRequest, json } from "./http_message.ts";
 import { measureDelays, metricsText, nodeMetrics, portMetrics } from "./metrics.ts";
 import { monitoringRoutes } from "./monitoring_routes.ts";
 import { nodeRoutes, Operators } from "./node_routes.ts";
@@ -26,6 +26,7 @@ import { pageRoutes } from "./page/page_files.ts";
 import { readQuery, splitTarget } from "./parameters.ts";
 import { type Route, route, Routes } from "./route.ts";
 import { SlowRequests, slowRequestsRoute } from "./slow_requests.ts";
+import { refuseUnread } from "./unread_input.ts";
 
 export type HttpProtocol = PortProtocol & {
   /** End requests whose deadline has passed, and adjust how many requests are traced. Sent by a timer. */
@@ -132,11 +133,7 @@ export async function answerTo(
     const { path, query } = splitTarget(request.target);
     const { route, item } = routes.find(request.method, path);
     const user = route.isPublic ? null : admit(request, admission);
-    const coding = request.headers["content-encoding"] ?? "identity";
-    if (coding !== "identity") {
-      const message = `a body with Content-Encoding ${coding} is not accepted: send it uncompressed`;
-      throw refusal("unsupported", message);
-    }
+    await refuseUnread(request, route);
     const answer = await route.answer({ request, user, item, query: readQuery(query, route.query ?? {}) });
     const { begin } = answer;
     if (user === null || begin === undefined) return answer;

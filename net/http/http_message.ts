@@ -44,6 +44,7 @@ const STATUSES: Readonly<Record<string, number>> = {
   "condition-failed": 412,
   "too-large": 413,
   "unsupported": 415,
+  "bad-range": 416,
   "too-many-siblings": 409,
   "crashed": 500,
   "unreachable": 502,

@@ -9,6 +9,7 @@ import { LIMITS } from "../../actors/runtime/limits.ts";
 import { parseTraceparent } from "../../actors/runtime/tracing.ts";
 import { type PutTerms, refusalOf, type Requests } from "../port_requests.ts";
 import { shownBytes } from "../shown_bytes.ts";
+import { partOf } from "./byte_range.ts";
 import type { HttpAnswer, HttpRequest } from "./http_message.ts";
 import { accepts, failed, json, matches, refusal, tagOf } from "./http_message.ts";
 import { flag, percentDecode, type ValuesOf, whole } from "./parameters.ts";
@@ -47,6 +48,8 @@ const SLOPPY = "x-denamo-sloppy";
 const CONTEXT_ANSWER = {
   [CONTEXT]: "Says which versions this answer contains. Send it with the next write of the key.",
 };
+/** The context of an answer without versions. It is not empty, because curl and proxies drop empty headers. */
+const NO_VERSIONS = "00";
 const BINARY = "application/octet-stream";
 const JSON_TYPE = "application/json";
 const BYTES = { type: "string", format: "binary" };
@@ -56,6 +59,14 @@ const LATEST_MS = 8.64e15;
 
 const TRACE_HEADER = {
   traceparent: "W3C Trace Context. If it is sampled, the request becomes part of this trace.",
+};
+
+const READ_HEADERS = {
+  ...TRACE_HEADER,
+  "if-none-match": "An entity tag from an earlier answer. If it is still right, the status is 304.",
+  "if-match": "An entity tag from an earlier answer. If it is no longer right, the status is 412.",
+  "range": "One range of the bytes of a single value, such as `bytes=100-`. The status is then 206.",
+  "if-range": "An entity tag. Unless it is still right, the answer has the whole value instead of the range.",
 };
 
 const WRITE_HEADERS = {
@@ -119,10 +130,7 @@ export function keyRoutes(
         "is always JSON.",
       item: ITEM,
       query: READ_TERMS,
-      headers: {
-        ...TRACE_HEADER,
-        "if-none-match": "An entity tag from an earlier answer. If it is still right, the status is 304.",
-      },
+      headers: READ_HEADERS,
       answers: {
         200: {
           description: "The value.",
@@ -133,6 +141,7 @@ export function keyRoutes(
             "last-modified": "When it was written.",
           },
         },
+        206: { description: "The part of the value that `Range` names.", content: { "*/*": BYTES } },
         300: {
           description: "Several values. With `Accept: multipart/mixed`, each is a part of the answer.",
           content: { ...jsonOf("Values"), "multipart/mixed": BYTES },
@@ -192,7 +201,8 @@ async function write(
   terms: PutTerms,
 ): Promise<HttpAnswer> {
   const key = storedKeyOf(keyOf(item));
-  const { [CONTEXT]: given, "if-match": wanted, "if-none-match": unwanted } = headers;
+  const given = headers[CONTEXT];
+  const [wanted, unwanted] = [tagsIn(headers, "if-match"), tagsIn(headers, "if-none-match")];
   let context = given === undefined ? null : contextOf(given);
   if (wanted !== undefined || unwanted !== undefined) {
     const { timeoutMs, sloppy } = terms;
@@ -205,12 +215,7 @@ async function write(
     const tag = found.values.length === 0 ? null : tagOf(found.context);
     const isMet = (wanted === undefined || matches(wanted, tag)) &&
       (unwanted === undefined || !matches(unwanted, tag));
-    if (!isMet) {
-      const message = tag === null
-        ? "the key has no value"
-        : `the key has a value with the entity tag ${tag}`;
-      return failed({ code: "condition-failed", message, definite: true }, versionHeaders(found.context));
-    }
+    if (!isMet) return conditionFailed(tag, found.context);
     // Write with the context of the read that checked the conditions, so that values written after that read survive.
     context ??= found.context;
   }
@@ -222,6 +227,19 @@ async function write(
   return { status: 204, headers: { ...versionHeaders(outcome.context), ...tag, ...sloppy } };
 }
 
+/** Returns a header with entity tags. Refuses a malformed one: it would match no tag, and so let a write pass. */
+function tagsIn(headers: HttpRequest["headers"], name: "if-match" | "if-none-match"): string | undefined {
+  const tags = headers[name];
+  const isTag = (text: string) => /^(W\/)?"(?!\*")[^"]*"$/.test(text.trim());
+  if (tags === undefined || tags === "*" || tags.split(",").every(isTag)) return tags;
+  throw refusal("bad-request", `${name}: expected * without quotes, or entity tags with their double quotes`);
+}
+
+function conditionFailed(tag: string | null, context: Uint8Array): HttpAnswer {
+  const message = tag === null ? "the key has no value" : `the key has a value with the entity tag ${tag}`;
+  return failed({ code: "condition-failed", message, definite: true }, versionHeaders(context));
+}
+
 /** Returns the content type to store with a value. The default type, `application/octet-stream`, is not stored. */
 export function contentTypeOf(text: string = BINARY): Pick<PutTerms, "contentType"> {
   if (text === BINARY) return {};
@@ -229,19 +247,24 @@ export function contentTypeOf(text: string = BINARY): Pick<PutTerms, "contentTyp
   throw refusal("bad-request", "the content type must have 1 to 255 printable characters of ASCII");
 }
 
+/** Writes a context as text, which is never empty. {@link contextOf} reads it. */
+export function contextText(context: Uint8Array): string {
+  return context.length === 0 ? NO_VERSIONS : toHex(context);
+}
+
 export function contextOf(text: string): Uint8Array {
-  const context = fromHex(text);
+  const context = fromHex(text === NO_VERSIONS ? "" : text);
   if (context !== null) return context;
   throw refusal("bad-context", "the context is damaged: it must have an even number of hex digits");
 }
 
 function versionHeaders(context: Uint8Array): Record<string, string> {
-  return context.length === 0 ? {} : { [CONTEXT]: toHex(context) };
+  return { [CONTEXT]: contextText(context) };
 }
 
 export function shownValues({ context, values }: Pick<GetSuccess, "context" | "values">): object {
   return {
-    context: toHex(context),
+    context: contextText(context),
     values: values.map(({ value, ...more }) => ({ ...shownBytes("value", value), ...more })),
   };
 }
@@ -254,7 +277,11 @@ function shown(found: GetSuccess, request: HttpRequest["headers"], newBoundary: 
   if (first === undefined) {
     return failed({ code: "not-found", message: "the key does not exist", definite: true }, headers);
   }
-  const { accept, "if-none-match": known } = request;
+  const { accept, range, "if-range": rangeTag } = request;
+  const [wanted, known] = [tagsIn(request, "if-match"), tagsIn(request, "if-none-match")];
+  if (wanted !== undefined && !matches(wanted, tagOf(context))) {
+    return conditionFailed(tagOf(context), context);
+  }
   const isSingle = values.length === 1;
   const wantsParts = accept?.includes("multipart/") ?? false;
   const { contentType = BINARY } = first;
@@ -262,7 +289,12 @@ function shown(found: GetSuccess, request: HttpRequest["headers"], newBoundary: 
     const tag = tagOf(context);
     const dated = { ...headers, etag: tag, "last-modified": dateOf(first) };
     if (known !== undefined && matches(known, tag)) return { status: 304, headers: dated };
-    return { status: 200, headers: { ...dated, "content-type": contentType }, body: first.value };
+    const typed = { ...dated, "content-type": contentType, "accept-ranges": "bytes" };
+    const isPart = range !== undefined && (rangeTag ?? tag) === tag;
+    return isPart ? partOf(first.value, range, typed) : { status: 200, headers: typed, body: first.value };
+  }
+  if (isSingle && range !== undefined) {
+    throw refusal("bad-request", "Range applies to the bytes of a value, and not to JSON: send Accept: */*");
   }
   if (!wantsParts) return json(shownValues(found), isSingle ? 200 : 300, headers);
   const boundary = newBoundary();

@@ -17,7 +17,7 @@ const CONTEXT = "x-denamo-context";
 Deno.test("a key is written, read and deleted, and every answer has the new context", async () => {
   const { send, store } = begin();
   const missing = await send("GET", "/v1/keys/a");
-  assertEquals([missing.status, missing.headers[CONTEXT]], [404, undefined]);
+  assertEquals([missing.status, missing.headers[CONTEXT]], [404, "00"]);
   const written = await send("PUT", "/v1/keys/a?w=3&timeout=70&strict=true&ttl=2", { body: "x" });
   assertEquals([written.status, written.headers[CONTEXT]], [204, "01"]);
   assertEquals(store.last, { w: 3, timeoutMs: 70, sloppy: false, ttlMs: 2000, replace: true });
@@ -167,5 +167,88 @@ Deno.test("a request joins the trace in its traceparent header, if that is valid
       traces.splice(0),
       Array(3).fill(flags === "01" ? `${"1".repeat(32)}${"2".repeat(16)}01` : undefined),
     );
+  }
+});
+
+Deno.test("a 404 for a key that never existed has a context, so a write in between is kept as a sibling", async () => {
+  const { send } = begin();
+  const context = (await send("GET", "/v1/keys/a")).headers[CONTEXT];
+  await send("PUT", "/v1/keys/a", { body: "theirs" });
+  // Like curl, leave out a header without a value.
+  await send("PUT", "/v1/keys/a", { body: "mine", headers: context ? { [CONTEXT]: context } : {} });
+  const { status, text } = await send("GET", "/v1/keys/a");
+  assertEquals(status, 300);
+  assertEquals(JSON.parse(text).values.map(({ value }: { value: string }) => value), ["theirs", "mine"]);
+});
+
+const LONG_AGO = "Thu, 01 Jan 1970 00:00:00 GMT";
+
+for (
+  const [name, value] of Object.entries({
+    "content-range": "bytes 3-5/6",
+    "if-unmodified-since": LONG_AGO,
+    "if-modified-since": LONG_AGO,
+    "if-range": '"x"',
+    "range": "bytes=3-",
+    "content-md5": "AAAA",
+    "content-digest": "sha-256=:AAAA:",
+    "digest": "md5=AAAA",
+    "x-http-method-override": "GET",
+    "x-denamo-contxt": "01",
+    "x-denamo-ttl": "5",
+    "idempotency-key": "1",
+    "expires": LONG_AGO,
+    "if-none-match": '"*"',
+  })
+) {
+  Deno.test(`a write or a delete with ${name}: ${value} is refused, and changes nothing`, async () => {
+    const { send } = begin();
+    await send("PUT", "/v1/keys/a", { body: "foobar" });
+    for (const method of ["PUT", "DELETE"]) {
+      const { status, text } = await send(method, "/v1/keys/a", { body: "bar", headers: { [name]: value } });
+      assertEquals([status, text.includes(name)], [400, true], text);
+    }
+    assertEquals((await send("GET", "/v1/keys/a")).text, "foobar");
+  });
+}
+
+Deno.test("a request with a body that its route does not read is refused, but an empty chunked body is not", async () => {
+  const { send } = begin();
+  await send("PUT", "/v1/keys/a", { body: "x" });
+  const chunked = { "transfer-encoding": "chunked" };
+  for (const headers of [chunked, { "content-length": "16" }]) {
+    assertMatch(
+      (await send("DELETE", "/v1/keys/a", { body: '{"context":"01"}', headers })).text,
+      /takes no body/,
+    );
+  }
+  assertEquals((await send("GET", "/v1/keys/a", { headers: chunked })).text, "x");
+});
+
+Deno.test("a read honours Range, If-Range and If-Match, and accepts a date only beside an entity tag", async () => {
+  const { send } = begin();
+  const etag = (await send("PUT", "/v1/keys/a", { body: "foobar" })).headers["etag"]!;
+  for (
+    const [headers, status, body, part] of [
+      [{ range: "bytes=3-" }, 206, "bar", "bytes 3-5/6"],
+      [{ range: "bytes=1-2" }, 206, "oo", "bytes 1-2/6"],
+      [{ range: "bytes=4-99" }, 206, "ar", "bytes 4-5/6"],
+      [{ range: "bytes=-99" }, 206, "foobar", "bytes 0-5/6"],
+      [{ range: "bytes=-1", "if-range": etag }, 206, "r", "bytes 5-5/6"],
+      [{ range: "bytes=-1", "if-range": '"older"' }, 200, "foobar"],
+      [{ range: "bytes=6-" }, 416, null, "bytes */6"],
+      [{ range: "bytes=0-1,3-4" }, 400, null],
+      [{ range: "bytes=0-1", accept: "application/json" }, 400, null],
+      [{ "if-match": '"older"' }, 412, null],
+      [{ "if-match": etag, "if-unmodified-since": LONG_AGO }, 200, "foobar"],
+      [{ "if-none-match": etag, "if-modified-since": LONG_AGO }, 304, ""],
+      [{ "if-modified-since": LONG_AGO }, 400, null],
+      [{ [CONTEXT]: "01" }, 400, null],
+      [{ "x-forwarded-for": "10.0.0.1", "cache-control": "no-cache" }, 200, "foobar"],
+    ] as const
+  ) {
+    const answer = await send("GET", "/v1/keys/a", { headers });
+    const seen = [answer.status, body === null ? null : answer.text, answer.headers["content-range"]];
+    assertEquals(seen, [status, body, part], JSON.stringify(headers));
   }
 });

@@ -7,6 +7,7 @@ import type { ActorContext } from "../../actors/runtime/actor.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import type { AskKind, Body, Protocol, Reply } from "../../actors/runtime/messages.ts";
 import { askAt, askOperator } from "../operator_requests.ts";
+import { repeatedField } from "../repeated_field.ts";
 import { ADMIN_REQUESTS } from "../wire/messages/admin.ts";
 import { HttpError, type HttpRequest, json, refusal } from "./http_message.ts";
 import { keyOf } from "./key_routes.ts";
@@ -164,11 +165,17 @@ const JSON_PARTS = 16 * MOST_OPERATIONS;
 export async function readJson({ body }: HttpRequest): Promise<unknown> {
   const bytes = await body("body", JSON_BYTES);
   if (!hasFewParts(bytes)) throw refusal("too-large", `the body has more than ${JSON_PARTS} JSON values`);
+  let text: string;
+  let parsed: unknown;
   try {
-    return JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes));
+    text = new TextDecoder("utf-8", { fatal: true }).decode(bytes);
+    parsed = JSON.parse(text);
   } catch (error) {
     throw refusal("bad-request", `the body is not JSON: ${(error as Error).message}`);
   }
+  const repeated = repeatedField(text);
+  if (repeated !== null) throw refusal("bad-request", `the field ${repeated.slice(0, 100)} is given twice`);
+  return parsed;
 }
 
 /**

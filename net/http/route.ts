@@ -32,7 +32,7 @@ interface Description<P extends Parameters> {
   /** The description of the path parameter, such as `{key}` in `/v1/keys/{key}`. Absent if the path has none. */
   readonly item?: string;
   readonly query?: P;
-  /** Each request header that the route reads, with its description. */
+  /** Each request header that the route reads, with its description. `unread_input.ts` refuses similar ones. */
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: Content;
   /** The possible responses of the route, by HTTP status. Errors that are common to all routes are not listed. */

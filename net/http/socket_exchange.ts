@@ -16,6 +16,11 @@ export function doubtIn(
   const codings = rawHeaders.filter((_, at) => names[(at - 1) / 2] === "transfer-encoding" && at % 2 === 1);
   const hosts = names.filter((name) => name === "host").length;
   if (hosts > 1 || hosts === 0 && httpVersion === "1.1") return `expected one Host header, got ${hosts}`;
+  // `node:http` keeps only the first of these headers, and a proxy may keep the last.
+  const twice = ["content-type", "authorization"].find((name) =>
+    names.indexOf(name) !== names.lastIndexOf(name)
+  );
+  if (twice !== undefined) return `the header ${twice} is given twice`;
   if (codings.length === 0) return null;
   if (httpVersion !== "1.1") return "HTTP/1.0 has no Transfer-Encoding";
   return codings.length === 1 && codings[0]!.trim().toLowerCase() === "chunked"

@@ -18,6 +18,13 @@ Deno.test("an HTTP request is refused if a proxy and the node could disagree abo
   assertEquals([doubt([]), doubt([], "1.0")], [true, false]);
 });
 
+Deno.test("an HTTP request with two content types or two logins is refused", () => {
+  for (const name of ["content-type", "authorization"]) {
+    const rawHeaders = ["Host", "a", name, "one", name.toUpperCase(), "two"];
+    assertEquals(doubtIn({ rawHeaders, httpVersion: "1.1" }), `the header ${name} is given twice`);
+  }
+});
+
 /** Make a request whose body comes in parts, and has no `Content-Length`. */
 function chunked(parts: readonly Uint8Array[], hold: HttpRequest["hold"]): HttpRequest {
   const message = Object.assign(Readable.from(parts), { headers: { "transfer-encoding": "chunked" } });

@@ -437,6 +437,25 @@ Deno.test("HTTP: the OpenAPI document is valid, and all answers have the shapes 
   }
 });
 
+Deno.test("HTTP: a resumed upload, a body that nothing reads and an unknown field are refused", async () => {
+  await using http = await HttpNode.start();
+  const statusOf = async (method: string, path: string, body: string, headers = {}) =>
+    (await http.ask(path, { method, body, headers })).status;
+  const context = (await http.ask("/v1/keys/a")).headers.get("x-denamo-context")!;
+  assertEquals(await statusOf("PUT", "/v1/keys/a", "foobar", { "x-denamo-context": context }), 204);
+  assertEquals(await statusOf("PUT", "/v1/keys/a", "bar", { "content-range": "bytes 3-5/6" }), 400);
+  assertEquals(await statusOf("DELETE", "/v1/keys/a", "{}"), 400);
+  assertEquals(await statusOf("DELETE", "/v1/keys/a", "", { "x-denamo-context": context }), 204);
+  assertEquals((await http.ask("/v1/keys/a", { headers: { range: "bytes=3-" } })).text, "bar");
+  assertEquals(
+    await statusOf("PUT", "/v1/background", '{"mostBytesPerS":null,"isPaused":true,"forMs":9}'),
+    400,
+  );
+  assertEquals(await statusOf("POST", "/v1/members/rebalance", '{"epoch":7}'), 400);
+  assertEquals(await statusOf("POST", "/v1/members/rebalance", ""), 200);
+  assertEquals((await http.ask("/v1/members/rebalance")).status, 200);
+});
+
 Deno.test("HTTP: through any member, a membership change can first be previewed and then be made", async () => {
   await using one = await HttpNode.start();
   await using two = await HttpNode.start();

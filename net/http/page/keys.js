@@ -95,7 +95,7 @@ function bytesOf({ key, key_base64: base64 }) {
 /** A key that does not exist has no values. */
 async function valuesOf(name) {
   return await ask(`keys/?key=${keyPath(name)}`).catch((error) => {
-    if (error.code === "not-found") return { context: "", values: [] };
+    if (error.code === "not-found") return { context: "00", values: [] };
     return { error: sentence(error.message), values: [] };
   });
 }

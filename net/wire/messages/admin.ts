@@ -7,6 +7,7 @@ import { LIMITS } from "../../../actors/runtime/limits.ts";
 import type { AskKind, Body, Kind } from "../../../actors/runtime/messages.ts";
 import {
   bytes,
+  exact,
   flag,
   hexId,
   integer,
@@ -123,7 +124,7 @@ const REQUESTS = {
     isChange: true,
   },
   background: {
-    body: record({ set: nullable(record({ mostBytesPerS: nullable(integer(1)), isPaused: flag })) }),
+    body: record({ set: nullable(exact({ mostBytesPerS: nullable(integer(1)), isPaused: flag })) }),
     isChange: true,
   },
 } as const;
