@@ -6,6 +6,7 @@
 import { type Disk, DiskError } from "../actors/runtime/environment.ts";
 import { namesIn } from "../actors/runtime/tree_disk.ts";
 import { journalDirectory } from "../actors/node/data_directory.ts";
+import { isBackup } from "../actors/node/occupied.ts";
 
 /** If `directory` does not exist, returns its sibling directories that hold the data of a stopped node. */
 export function stoppedBeside(directory: string, disk: Disk): string[] {
@@ -21,7 +22,7 @@ export function stoppedBeside(directory: string, disk: Disk): string[] {
 function isStopped(path: string, disk: Disk): boolean {
   try {
     const names = namesIn(disk, journalDirectory(path)) ?? [];
-    return names.some((name) => name !== "lock") && !isInUse(path, disk);
+    return names.some((name) => name !== "lock") && !isBackup(disk, path) && !isInUse(path, disk);
   } catch (error) {
     if (error instanceof DiskError) return false; // this user has no permission to read the files
     throw error;

@@ -3,6 +3,7 @@
 import { clearSnapshot } from "../actors/node/backup.ts";
 import { openJournal, ringOf } from "../actors/node/data_directory.ts";
 import type { NodeJournal } from "../actors/node/node_journal.ts";
+import { backupProblem } from "../actors/node/occupied.ts";
 import { Reserve, reserveDisk } from "../actors/node/reserve.ts";
 import { nodeTree } from "../actors/node/tree.ts";
 import { CountedLog } from "../actors/runtime/counted_log.ts";
@@ -90,6 +91,8 @@ export class Node implements AsyncDisposable {
     const settings = environment ? given : { ...given, path: absolutePath(given.path) };
     const node = options.advertise ?? `${settings.host}:${settings.port}`;
     const world = environment ?? realEnvironment({ ...options, node });
+    const problem = backupProblem(world.disk, settings.path);
+    if (problem !== null) throw new Error(problem);
     const log = new CountedLog({ ...world, isVerbose: options.logLevel === "debug" });
     const env = await secured({ ...world, log }, settings.keys);
     const socket = await listen(env.network, { host: settings.host, port: settings.port });

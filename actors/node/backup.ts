@@ -22,6 +22,7 @@ import type { NodeJournal } from "./node_journal.ts";
 import { type BackupManifest, type NewManifest, writeManifest } from "./backup_manifest.ts";
 import { copyFiles, filesBelow, isEmpty, type OnProgress, removeTree } from "./directories.ts";
 import { journalDirectory, loadVote, markAsBackup } from "./data_directory.ts";
+import { nestingProblem } from "./occupied.ts";
 import type { Settings } from "./options.ts";
 import { savedTrust } from "./trust_record.ts";
 
@@ -99,6 +100,8 @@ function problemOf({ path, persist }: Settings, disk: Disk, directory: string): 
   if (inside === "" || !inside.startsWith("..") && !isAbsolute(inside)) {
     return badPath(` is in the node's own data directory, ${path}: the backup would be lost with the data`);
   }
+  const nesting = nestingProblem(disk, directory);
+  if (nesting !== null) return refusal("bad-path", nesting);
   if (namesIn(disk, directory) === null && disk.exists(directory)) return badPath(" is a file");
   if (!isEmpty(disk, directory)) return refusal("not-empty", `${directory} is not empty`);
   return null;

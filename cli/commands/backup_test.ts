@@ -1,7 +1,7 @@
 /** Tests of `denamo backup` and `denamo restore` with real nodes. */
 
 import { removeDirectory, temporaryDirectory } from "../../actors/runtime/real/mod.ts";
-import { assert, assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../actors/runtime/testing/assert.ts";
 import { Client } from "../../net/client/client.ts";
 import { Node } from "../../net/node.ts";
 import { type EngineName, ENGINES } from "../../storage/engines.ts";
@@ -102,3 +102,64 @@ async function thereAndBack(scratch: string, engine: EngineName): Promise<void> 
   assertEquals(damaged.code, 1);
   assertMatch(damaged.stdout, /✗ corrupt(.*\n)+the backup is damaged; nothing was written/);
 }
+
+/** Returns the names and the contents of all files below a directory. */
+function contents(path: string): unknown {
+  if (Deno.statSync(path).isFile) return Deno.readFileSync(path).toHex();
+  return Object.fromEntries(
+    [...Deno.readDirSync(path)].map(({ name }) => [name, contents(`${path}/${name}`)]),
+  );
+}
+
+/** Define a test with a running node in `data`, and its backup in `all/one`. The test must not change the backup. */
+function withBackup(name: string, test: (scratch: string, port: string) => Promise<void>): void {
+  Deno.test(name, async () => {
+    const scratch = await temporaryDirectory("denamo-backup-");
+    try {
+      await onNode(`${scratch}/data`, "lsm", async (node, client) => {
+        const port = String(node.endpoint.port);
+        for (const value of ["old", "new"]) await client.set("key", value);
+        assertEquals((await denamo(["backup", `${scratch}/all/one`, "-p", port])).code, 0);
+        const before = contents(`${scratch}/all`);
+        await test(scratch, port);
+        assertEquals(contents(`${scratch}/all`), before);
+        assertEquals((await denamo(["restore", `${scratch}/all/one`, `${scratch}/again`])).code, 0);
+      });
+    } finally {
+      await removeDirectory(scratch);
+    }
+  });
+}
+
+withBackup("storage compact refuses a backup, and the other tools only read it", async (scratch) => {
+  const { code, stderr } = await denamo(["storage", "compact", `${scratch}/all/one`]);
+  assertEquals(code, 2);
+  assertMatch(stderr, /one is a backup.*denamo restore/);
+  for (const tool of ["verify", "stats", "dump"]) {
+    assertEquals((await denamo(["storage", tool, `${scratch}/all/one`])).code, 0);
+  }
+});
+
+withBackup("a node does not start on a backup, within it, or on a directory of backups", async (scratch) => {
+  for (const path of ["all/one", "all/one/lsm/x", "all"]) {
+    const started = () => onNode(`${scratch}/${path}`, "lsm", () => Promise.resolve());
+    await assertRejects(started, Error, "denamo restore");
+  }
+});
+
+withBackup(
+  "backup and restore write neither into a backup nor into a data directory",
+  async (scratch, port) => {
+    const backup = await denamo(["backup", `${scratch}/all/one/lsm/x`, "-p", port]);
+    assertMatch(backup.stderr, /bad-path.*is within the backup/);
+    for (const path of ["all/one/node/x", "data/snapshot"]) {
+      const { code, stderr } = await denamo(["restore", `${scratch}/all/one`, `${scratch}/${path}`]);
+      assertEquals(code, 2);
+      assertMatch(stderr, /is within the (backup|data directory)/);
+    }
+    await onNode(`${scratch}/other`, "lsm", async () => {
+      const { stderr } = await denamo(["backup", `${scratch}/other/snapshot`, "-p", port]);
+      assertMatch(stderr, /bad-path.*is within the data directory/);
+    });
+  },
+);

@@ -7,9 +7,10 @@ import { loadVote } from "../data_directory.ts";
 import type { OnProgress } from "../directories.ts";
 import { missingFrom } from "../backup_manifest.ts";
 import type { NodeJournal } from "../node_journal.ts";
+import { backupProblem } from "../occupied.ts";
 import { Reserve, reserveDisk } from "../reserve.ts";
 import { savedTrust } from "../trust_record.ts";
-import { asRefusal, holding, storesIn, type Tools, withJournal, withStore } from "./directory.ts";
+import { asRefusal, holding, Refused, storesIn, type Tools, withJournal, withStore } from "./directory.ts";
 
 export interface DirectorySummary {
   /** A summary of the node's journal. Null if the journal is missing or cannot be read. */
@@ -83,12 +84,18 @@ export interface Compactions {
   readonly damage: readonly Damage[];
 }
 
-/** Free the space of replaced and deleted data. @throws {Refused} when `path` is no data directory, or is in use */
+/**
+ * Free the space of replaced and deleted data.
+ *
+ * @throws {Refused} when `path` is no data directory, is in use, or is a backup
+ */
 export async function compactDirectory(
   tools: Tools,
   path: string,
   onProgress: OnProgress,
 ): Promise<Compactions> {
+  const problem = backupProblem(tools.disk, path);
+  if (problem !== null) throw new Refused(problem);
   const engines = storesIn(tools.disk, path);
   const stores: Compactions["stores"][number][] = [];
   const damage: Damage[] = [];

@@ -23,6 +23,7 @@ import { errorMessage } from "../../runtime/supervisor.ts";
 import { namesIn } from "../../runtime/tree_disk.ts";
 import { contentsOf, copyFiles, type FileBelow, isEmpty, type OnProgress } from "../directories.ts";
 import { beginCluster } from "../data_directory.ts";
+import { nestingProblem } from "../occupied.ts";
 import { Refused, type Tools } from "./directory.ts";
 import { verifyDirectory } from "./inspect.ts";
 
@@ -97,6 +98,8 @@ export async function restore(
 }
 
 function refuseTarget({ disk }: Tools, path: string): void {
+  const nesting = nestingProblem(disk, path);
+  if (nesting !== null) throw new Refused(`${nesting}: name another PATH`);
   if (namesIn(disk, path) === null && disk.exists(path)) throw new Refused(`${path} is a file`);
   if (!isEmpty(disk, path)) throw new Refused(`${path} is not empty: move it away, or name another PATH`);
 }
