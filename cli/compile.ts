@@ -5,7 +5,8 @@
  */
 
 import { createHash } from "node:crypto";
-import { readFileSync, statSync } from "node:fs";
+import { readFileSync, rmSync, statSync } from "node:fs";
+import configuration from "../deno.json" with { type: "json" };
 import { COMMIT_FILE, commitOf } from "./commands/version.ts";
 import { PERMISSIONS, V8_FLAGS } from "./local_node.ts";
 
@@ -19,10 +20,15 @@ export const TARGETS: Readonly<Record<string, string>> = {
   "aarch64-pc-windows-msvc": "denamo-windows-arm64.exe",
 };
 
+const OWN_NAME = Deno.build.os === "windows" ? "denamo.exe" : "denamo";
+
 const ROOT = new URL("../", import.meta.url);
 
 /** Matches the URL of Deno's runtime `denort` in the error message that Deno prints if the download fails. */
 const DOWNLOAD = /https?:\S+\/denort-\S+\.zip/;
+
+/** How long a compiled file may take to print its version. */
+const RUN_MS = 60_000;
 
 export interface CompileOptions {
   readonly all?: boolean;
@@ -42,7 +48,7 @@ export async function compile(options: CompileOptions): Promise<number> {
   }
   Deno.mkdirSync(new URL("dist", ROOT), { recursive: true });
   Deno.writeTextFileSync(new URL(COMMIT_FILE, ROOT), commitOf(ROOT) ?? "");
-  const outputs = all ? Object.entries(TARGETS) : [[Deno.build.target, "denamo"] as const];
+  const outputs = all ? Object.entries(TARGETS) : [[Deno.build.target, OWN_NAME] as const];
   let [made, needsAdvice, sums] = [0, false, ""];
   for (const [target, name] of outputs) {
     const output = `${directory}/${name}`;
@@ -50,7 +56,8 @@ export async function compile(options: CompileOptions): Promise<number> {
     const isMissing = runtime !== "" && !isFile(runtime);
     const problem = isMissing
       ? `DENORT_BIN is ${denort}, and there is no file ${runtime}`
-      : await compileOne(target, runtime, output, options.deno);
+      : await compileOne(target, runtime, output, options.deno) ??
+        (target === Deno.build.target ? await removeIfBroken(output) : null);
     if (problem === null) {
       say(`${output} is ready\n`);
       made++;
@@ -77,6 +84,25 @@ async function compileOne(target: string, runtime: string, output: string, deno:
   const problem = new TextDecoder().decode(stderr).trim();
   const [download] = DOWNLOAD.exec(problem) ?? [];
   return download === undefined ? problem : `${download} could not be downloaded`;
+}
+
+/**
+ * Run a compiled file, and remove it unless it prints denamo's version. `deno compile` appends the program to any file
+ * that it gets as the runtime. Returns an error message; null if the file runs.
+ */
+async function removeIfBroken(output: string): Promise<string | null> {
+  let problem: string;
+  try {
+    const options: Deno.CommandOptions = { args: ["version"], signal: AbortSignal.timeout(RUN_MS) };
+    const { code, stdout, stderr } = await new Deno.Command(output, options).output();
+    const [out, err] = [stdout, stderr].map((bytes) => new TextDecoder().decode(bytes).trim());
+    if (code === 0 && out!.startsWith(`denamo ${configuration.version} (deno `)) return null;
+    problem = `"${output} version" exited with ${code} and printed ${JSON.stringify(err || out)}`;
+  } catch (error) {
+    problem = String(error);
+  }
+  rmSync(output, { force: true });
+  return `the file does not run: ${problem}; the runtime must be the denort of Deno ${Deno.version.deno}`;
 }
 
 function advice(all: boolean): string {

@@ -1,5 +1,6 @@
 import { assert, assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
 import { compile, type CompileOptions, TARGETS } from "../../cli/compile.ts";
+import { denoRun, Scratch } from "./harness.ts";
 
 /** Compile into a temporary directory. Returns the exit code, the text that was printed, and the files. */
 async function compiled(options: Omit<CompileOptions, "directory" | "say">) {
@@ -28,13 +29,39 @@ async function withScript<T>(text: string, task: (path: string) => Promise<T>): 
 }
 
 Deno.test("compile: the executable contains the runtime, the program and the commit hash, but no test-only packages", async () => {
-  const { code, said, files } = await compiled({ denort: "/bin/sh" });
-  assertEquals(code, 0, said);
-  const program = new TextDecoder("latin1").decode(files.get("denamo"));
+  // The shell is no runtime, so the file does not run, and `compile` removes it. This script keeps a copy.
+  using scratch = new Scratch();
+  const keep =
+    `"${Deno.execPath()}" "$@" && while [ "$1" != --output ]; do shift; done; cp "$2" ${scratch.path}/kept`;
+  await withScript(keep, (deno) => compiled({ denort: "/bin/sh", deno }));
+  const program = new TextDecoder("latin1").decode(Deno.readFileSync(`${scratch.path}/kept`));
   const commit = Deno.readTextFileSync(new URL("../../dist/commit", import.meta.url));
   assert(program.includes("denamo_spans_dropped_total"), "a node, which is loaded later");
   assert(commit === "" || program.includes(commit), "the commit");
   assert(!program.includes("chromiumSwitches"), "a package that only tests use");
+});
+
+/** The text of a stand-in for `deno compile`. It makes a shell script with the text `program`. */
+function making(program: string): string {
+  return `while [ "$1" != --output ]; do shift; done\ncat > "$2" <<'END'\n#!/bin/sh\n${program}\nEND\nchmod +x "$2"`;
+}
+
+Deno.test("compile: a file that does not run as denamo is not called ready, and is removed", async () => {
+  const broken = [
+    await compiled({ denort: "/bin/true" }),
+    await withScript(making("echo no runtime >&2; exit 3"), (deno) => compiled({ deno })),
+    await withScript("true", (deno) => compiled({ deno })),
+  ];
+  for (const { code, said, files } of broken) {
+    assertEquals([code, files.size], [1, 0], said);
+    assertMatch(said, /^\S+denamo was not made: the file does not run: /);
+  }
+});
+
+Deno.test("compile: a file that runs as denamo is ready", async () => {
+  const program = `exec ${[Deno.execPath(), ...denoRun()].map((word) => `"${word}"`).join(" ")} "$@"`;
+  const { code, said, files } = await withScript(making(program), (deno) => compiled({ deno }));
+  assertEquals([code, [...files.keys()]], [0, ["denamo"]], said);
 });
 
 Deno.test("compile: if DENORT_BIN names a file that does not exist, the error says so", async () => {
