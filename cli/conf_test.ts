@@ -59,6 +59,15 @@ Deno.test("the systemd unit starts a node with the settings from RUNNING.md", as
   check(await started(line!, { files }), `/var/lib/${directory}`);
 });
 
+Deno.test("the image installs an init process and starts denamo with it, and no file replaces this entry point", () => {
+  const [init, ...rest] = JSON.parse(/^ENTRYPOINT (.*)$/m.exec(IMAGE)![1]!) as string[];
+  assertEquals([init, rest.at(-1)], ["tini", "denamo"]);
+  assert(/^RUN .*apt-get install .*\btini\b/m.test(IMAGE));
+  assert(!/\bentrypoint:/.test(read("conf/compose.yaml")) && !PAGE.includes("--entrypoint"));
+  const [, , set] = parseAll(read("conf/kubernetes.yaml")) as [Service, unknown, StatefulSet];
+  assertEquals(set.spec!.template.spec!.containers[0]!.command, undefined);
+});
+
 Deno.test("each service of the compose file starts a node that the others reach by the service's name", async () => {
   interface Node {
     readonly command: string;

@@ -154,6 +154,29 @@ for (const isFirst of [false, true]) {
   });
 }
 
+const hasTini = canBeFirst &&
+  new Deno.Command("sh", { args: ["-c", "command -v tini"] }).outputSync().success;
+
+Deno.test({
+  name: "FAULTS 69: SIGTERM stops the image's entry point as process 1, before denamo listens for signals",
+  ignore: !hasTini,
+  async fn() {
+    using scratch = new Scratch();
+    // This program stands for a Deno that is still starting: it has no listener for signals.
+    const program = `${scratch.path}/denamo`;
+    Deno.writeTextFileSync(program, "#!/bin/sh\necho starting\nexec sleep 600\n", { mode: 0o755 });
+    const image = Deno.readTextFileSync(new URL("cli/conf/Containerfile", ROOT));
+    const entry = (JSON.parse(/^ENTRYPOINT (.*)$/m.exec(image)![1]!) as string[])
+      .map((word) => word === "denamo" ? program : word);
+    const args = ["--pid", "--fork", "--kill-child", ...entry, "server"];
+    await using container = new Running({ program: "unshare", args });
+    await container.said(/starting/);
+    Deno.kill(childOf(container.pid)!, "SIGTERM");
+    await until("the end of the container", () => !container.alive);
+    assertEquals(await container.ended, 0);
+  },
+});
+
 function childOf(pid: number): number | null {
   const args = ["-c", `cat /proc/${pid}/task/${pid}/children`];
   const { stdout } = new Deno.Command("sh", { args, stderr: "null" }).outputSync();
