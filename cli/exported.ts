@@ -29,7 +29,8 @@ export function lineOf(
   { key, item }: ExportedName,
   { values, expiresMs, writtenMs, contentTypes }: GetResult,
 ): string {
-  const order = values.map((_, at) => at).sort((a, b) => writtenMs[a]! - writtenMs[b]!);
+  // Of values with the same write time, readers get the first. So it comes last here.
+  const order = values.map((_, at) => at).sort((a, b) => writtenMs[a]! - writtenMs[b]! || b - a);
   const shown = order.map((at) => ({
     ...shownBytes("value", values[at]!),
     ...(expiresMs[at] !== null && { expiresMs: expiresMs[at] }),
@@ -52,7 +53,7 @@ const LINE = exact({
   type: optional(oneOf(...Object.keys(ITEM_TYPES) as ItemType[])),
   item: optional(anyText),
   item_base64: optional(anyText),
-  values: list(VALUE, LIMITS.clockEntries),
+  values: list(VALUE, LIMITS.importedSiblings),
 });
 
 /** Reads a line that {@link lineOf} has made. Throws an error that says what is wrong with the line. */
@@ -62,6 +63,9 @@ export function readLine(line: string) {
     { value: bytesOf("value", one), expiresMs, contentType }
   ));
   const { type } = fields;
+  if (type === undefined && (fields.item ?? fields.item_base64) !== undefined) {
+    throw new Error('an item needs a "type"');
+  }
   const item = type && { type, name: bytesOf("item", fields) };
   return { key: bytesOf("key", fields), ...(item && { item }), values };
 }

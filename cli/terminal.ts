@@ -3,6 +3,7 @@
 import { standardError, standardOutput } from "../actors/runtime/real/output.ts";
 import { CommandError, EXIT, reasonOf } from "./command.ts";
 import { endEarlyStop, STOPS } from "./before_loading.ts";
+import { blockingStream, makeBlocking, type Stream } from "./blocking.ts";
 import { Lines, NewFile } from "./text_files.ts";
 
 /** The bits of a file's mode that give rights to users other than the owner. */
@@ -14,10 +15,6 @@ const GIVE_WINDOW = "\x1b[?7h\x1b[?25h\x1b[?1049l";
 
 /** Two stop signals within this time count as one Ctrl-C, because `deno task` delivers each Ctrl-C twice. */
 const ONE_PRESS_MS = 300;
-
-interface Stream {
-  writeSync(bytes: Uint8Array): number;
-}
 
 export type Terminal = Pick<RealTerminal, keyof RealTerminal>;
 
@@ -38,7 +35,7 @@ export class RealTerminal {
   #onResize: (() => void) | null = null;
 
   /** @param program the program's name in error messages */
-  constructor(stdout: Stream = Deno.stdout, stderr: Stream = Deno.stderr, program = "denamo") {
+  constructor(stdout: Stream = blockingStream(1), stderr: Stream = blockingStream(2), program = "denamo") {
     this.#stdout = stdout;
     this.#stderr = stderr;
     this.#program = program;
@@ -61,7 +58,7 @@ export class RealTerminal {
   outBytes(bytes: Uint8Array): void {
     const error = writeAll(this.#stdout, bytes);
     if (error === undefined) return;
-    // The reader may close the pipe (`denamo get … | head`). This is not an error: stop writing without a message.
+    // The reader may close the pipe (`denamo get … | head`). Then stop without a message, but do not exit 0.
     this.abandoned ||= error instanceof Deno.errors.BrokenPipe;
     if (this.abandoned) return;
     this.err(`${this.#program}: cannot write to standard output: ${reasonOf(error)}\n`);
@@ -129,6 +126,10 @@ export class RealTerminal {
     try {
       return new NewFile(path);
     } catch (error) {
+      if (error instanceof Deno.errors.AlreadyExists) {
+        const why = "another command writes it, or was interrupted; in that case remove it";
+        throw new CommandError(`${path}.part exists: ${why}`, EXIT.usage);
+      }
       const isMissing = error instanceof Deno.errors.NotFound;
       throw new CommandError(isMissing ? `the directory of ${path} does not exist` : error, EXIT.usage);
     }
@@ -199,12 +200,16 @@ export class RealTerminal {
   /** Make all later output non-blocking. If the reader of the output is too slow, output is dropped. */
   neverWait(): void {
     this.#neverWaits = true;
+    for (const descriptor of [1, 2] as const) makeBlocking(descriptor); // only the thread that writes waits
   }
 
-  /** Exit the process. If output is non-blocking (`neverWait`), first wait up to half a second to flush it. */
+  /**
+   * Exit the process. If output is non-blocking (`neverWait`), first wait up to half a second to flush it. If the
+   * reader of standard output left before it had everything, the exit code is 1 instead of 0.
+   */
   exit(code: number): void {
     this.giveWindow();
-    if (!this.#neverWaits) Deno.exit(code);
+    if (!this.#neverWaits) Deno.exit(this.abandoned && code === EXIT.done ? EXIT.failed : code);
     void Promise.all([standardOutput.flushed(), standardError.flushed()]).then(() => Deno.exit(code));
   }
 }

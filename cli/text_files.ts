@@ -1,5 +1,7 @@
 /** Text files that are too long to be kept in memory. */
 
+import { CommandError, reasonOf } from "./command.ts";
+
 export class Lines implements AsyncIterable<string> {
   readBytes = 0;
 
@@ -25,28 +27,44 @@ export class Lines implements AsyncIterable<string> {
   }
 }
 
-/** A text file with data of a cluster. Only its owner can read it. Until it is complete, its name ends with `.part`. */
+/**
+ * A text file with data of a cluster. Only its owner can read it. Until it is complete, its name ends with `.part`.
+ * `write` and `finish` throw a {@link CommandError} if the disk fails or is full.
+ */
 export class NewFile {
   readonly #file: Deno.FsFile;
 
+  /** Throws `AlreadyExists` if the file with `.part` exists, because another process may be writing it. */
   constructor(readonly path: string) {
-    this.#file = Deno.openSync(`${path}.part`, { write: true, create: true, truncate: true, mode: 0o600 });
+    this.#file = Deno.openSync(`${path}.part`, { write: true, createNew: true, mode: 0o600 });
   }
 
   write(text: string): void {
     const bytes = new TextEncoder().encode(text);
-    for (let written = 0; written < bytes.length;) written += this.#file.writeSync(bytes.subarray(written));
+    this.#reporting(() => {
+      for (let written = 0; written < bytes.length;) written += this.#file.writeSync(bytes.subarray(written));
+    });
   }
 
   /** Sync and close the complete file, and remove `.part` from its name. */
   finish(): void {
-    this.#file.syncDataSync();
-    this.#file.close();
-    Deno.renameSync(`${this.path}.part`, this.path);
+    this.#reporting(() => {
+      this.#file.syncDataSync();
+      this.#file.close();
+      Deno.renameSync(`${this.path}.part`, this.path);
+    });
   }
 
   abandon(): void {
     this.#file.close();
     Deno.removeSync(`${this.path}.part`);
+  }
+
+  #reporting(task: () => void): void {
+    try {
+      task();
+    } catch (error) {
+      throw new CommandError(`cannot write ${this.path}: ${reasonOf(error)}`);
+    }
   }
 }

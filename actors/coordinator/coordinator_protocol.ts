@@ -162,7 +162,7 @@ const contentType = checked(
 );
 
 export const putBody = struct({
-  flags: u16,
+  flags: u32,
   sloppy,
   /** Whether another coordinator forwarded the write to this node. If so, this node does not forward it again. */
   forwarded: flag(4),
@@ -179,6 +179,8 @@ export const putBody = struct({
    * a write is made at most once: if its outcome is unknown, no other node is asked to make it.
    */
   adds: option(1024),
+  /** Whether the write imports a sibling. `LIMITS.importedSiblings` and `LIMITS.importedObjectBytes` then apply. */
+  isImport: option(65536),
   /** How many replicas must acknowledge the write; 0 means the configured W. */
   w: u8,
   /** The id of the write. All attempts of a write have the same id. It must not begin with `STORE_PREFIX`. */

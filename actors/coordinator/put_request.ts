@@ -242,11 +242,11 @@ export class PutUnderWay {
   #createVersion(attempt: number, createBy: number, caughtUp: boolean): VersionRequest {
     const { request, ticket, place: { partition, epoch } } = this;
     const { key, value, crc32c, context, requestId, trace } = request;
-    const { replace, ttlMs, expiresMs, contentType, ageMs, adds, afterMs, readMs } = request;
+    const { replace, ttlMs, expiresMs, contentType, ageMs, adds, afterMs, readMs, isImport } = request;
     // deno-fmt-ignore
     return {
       key, value, crc32c, context, requestId, trace, replace, ttlMs, expiresMs, contentType, ageMs, adds,
-      afterMs, readMs, ticket, partition, epoch, attempt, createBy, caughtUp,
+      afterMs, readMs, isImport, ticket, partition, epoch, attempt, createBy, caughtUp,
     };
   }
 

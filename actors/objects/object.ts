@@ -136,6 +136,8 @@ export interface Write extends Pick<Sibling, "dot" | "requestId" | "crc32c" | "w
   readonly adds?: boolean | undefined;
   /** For an increment: the cluster's time when its sender read the counter. Expiry is judged at this time. */
   readonly nowMs?: number | undefined;
+  /** Whether the write imports a sibling. The object may then become as large as merges can make it. */
+  readonly isImport?: boolean | undefined;
 }
 
 /** The result of {@link createVersion}: the key's new object, and the id of the new version in it. */
@@ -229,7 +231,7 @@ export function createVersion(local: StoredObject | null, write: Write): Version
       ? [version]
       : [...siblings.filter((one) => !gone.includes(one)), version].sort((a, b) => compareDots(a.dot, b.dot)),
   };
-  return limitExceeded(held, object, write.value === null) ?? { ok: true, object, dot };
+  return limitExceeded(held, object, write) ?? { ok: true, object, dot };
 }
 
 /** Whether a sibling is the first attempt of a write that was re-sent: the clock has a retry marker for its request. */
@@ -297,11 +299,12 @@ function newestOf(siblings: readonly Sibling[]): number {
  * Returns an error if a write grows the object beyond a limit, else null. A delete may exceed the limit on bytes, so
  * that a client can always remove a value.
  */
-function limitExceeded(before: StoredObject, after: StoredObject, isDelete: boolean): VersionOutcome | null {
+function limitExceeded(before: StoredObject, after: StoredObject, write: Write): VersionOutcome | null {
+  const mostSiblings = write.isImport ? LIMITS.importedSiblings : LIMITS.siblings;
+  const mostBytes = write.isImport ? LIMITS.importedObjectBytes : LIMITS.objectBytes;
   const siblings = after.siblings.length;
-  if (siblings > LIMITS.siblings && siblings > before.siblings.length) {
-    const message =
-      `the key has its limit of ${LIMITS.siblings} siblings: read it, and write with its context`;
+  if (siblings > mostSiblings && siblings > before.siblings.length) {
+    const message = `the key has its limit of ${mostSiblings} siblings: read it, and write with its context`;
     return { ok: false, code: "too-many-siblings", message };
   }
   const entries = after.clock.length;
@@ -310,8 +313,8 @@ function limitExceeded(before: StoredObject, after: StoredObject, isDelete: bool
     return { ok: false, code: "too-large", message };
   }
   const size = sizeBytes(after);
-  if (!isDelete && size > LIMITS.objectBytes && size > sizeBytes(before)) {
-    const message = `the key's siblings would take ${size} bytes together, over ${LIMITS.objectBytes}`;
+  if (write.value !== null && size > mostBytes && size > sizeBytes(before)) {
+    const message = `the key's siblings would take ${size} bytes together, over ${mostBytes}`;
     return { ok: false, code: "too-large", message };
   }
   return null;

@@ -96,6 +96,8 @@ export interface VersionRequest extends Placement, Traced {
   readonly afterMs?: number | undefined;
   /** For an increment: the cluster's time when its sender read the counter; undefined if it was unknown. */
   readonly readMs?: number | undefined;
+  /** Whether the write imports a sibling, so that the higher limits for imports apply. */
+  readonly isImport?: boolean | undefined;
   /** All retries of the client's write have the same id. */
   readonly requestId: RequestId;
   /** The number of this attempt; 0 unless an earlier attempt may have created a version. */

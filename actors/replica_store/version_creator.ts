@@ -145,6 +145,7 @@ export class VersionCreator {
       ageMs,
       adds,
       nowMs: readMs,
+      isImport: body.isImport,
       dot: dots.next(),
     });
     if (!created.ok) {

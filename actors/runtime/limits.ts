@@ -18,6 +18,10 @@ export const LIMITS = {
   siblings: 100,
   /** Maximum size of a key's values plus their version vector. Only checked when a node creates a version. */
   objectBytes: 12 * MIB,
+  /** Replaces `siblings` for an import. Merges can exceed `siblings`, and an export has all merged values. */
+  importedSiblings: 4096,
+  /** Replaces `objectBytes` for an import. It is the size of the largest object that a store can hold. */
+  importedObjectBytes: 48 * MIB - 64 * KIB,
   /** Maximum number of entries in a key's version vector. A node's first write to the key after a restart adds one. */
   clockEntries: 4096,
   /** Maximum version vector entries after a write. Lower than `clockEntries`, because merging may add more entries. */
@@ -171,6 +175,7 @@ const RELATIONS = {
   "retry markers must leave room for stores": LIMITS.markedClockEntries < LIMITS.newClockEntries,
   "a value must fit the large writes": LIMITS.valueBytes <= LIMITS.largeWriteBytes,
   "an object must fit a batch": LIMITS.objectBytes + 64 * KIB <= LIMITS.batchBytes,
+  "an imported object must fit a batch": LIMITS.importedObjectBytes + 64 * KIB <= LIMITS.batchBytes,
   "a batch must fit the backlog": LIMITS.batchBytes <= LIMITS.journalBacklogBytes,
   "a segment must fit the reserve": LIMITS.segmentBytes + 4 * MIB <= LIMITS.reserveBytes,
   "offsets in a segment are 24 bits, times 8": LIMITS.segmentBytes <= 2 ** 27,

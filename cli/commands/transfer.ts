@@ -192,7 +192,10 @@ async function importLine(client: NodeClient, clock: Clock, [number, text]: read
   // A retry repeats all writes of this key. That creates no duplicates, because `set` replaces all earlier values.
   await patiently(clock, async () => {
     await target.set(name, first.value, terms(first));
-    for (const other of others) await target.put(name, other.value, terms(other));
+    for (const other of others) await target.put(name, other.value, { ...terms(other), isImport: true });
+  }).catch((error) => {
+    if (isRequestFailure(error)) error.message += ` (line ${number})`;
+    throw error;
   });
   return { key, values: live.length, expired };
 }

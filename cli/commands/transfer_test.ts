@@ -1,10 +1,13 @@
 /** Tests of `denamo export` and `denamo import`. */
 
+import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
 import { removeDirectory, temporaryDirectory } from "../../actors/runtime/real/mod.ts";
-import { assert, assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch, assertThrows } from "../../actors/runtime/testing/assert.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import { Client } from "../../net/client/client.ts";
+import { GetResult } from "../../net/client/found.ts";
 import { Node } from "../../net/node.ts";
+import { lineOf } from "../exported.ts";
 import type { NodeClient } from "../node_client.ts";
 import { run } from "../run.ts";
 import { RealTerminal } from "../terminal.ts";
@@ -90,6 +93,64 @@ async function thereAndBack(scratch: string): Promise<void> {
   assertEquals(Deno.readTextFileSync(second), text);
 }
 
+/** Import the lines into an empty node, and check that the node exports the same lines. */
+async function assertRoundTrip(lines: readonly object[]): Promise<void> {
+  const scratch = await temporaryDirectory("denamo-export-");
+  try {
+    const storage = { path: `${scratch}/data`, reserveBytes: 0 };
+    await using node = await Node.start({ port: 0, storage, logLevel: "silent" });
+    const port = ["-p", String(node.endpoint.port)];
+    const texts = lines.map((line) => JSON.stringify(line));
+    Deno.writeTextFileSync(`${scratch}/keys`, texts.join("\n"));
+    const imported = await denamo(["import", `${scratch}/keys`, ...port]);
+    assertEquals([imported.code, imported.stderr], [0, ""]);
+    const exported = (await denamo(["export", ...port])).stdout.trimEnd().split("\n");
+    assert(exported.sort().join() === texts.sort().join(), "the export has the imported lines");
+  } finally {
+    await removeDirectory(scratch);
+  }
+}
+
+Deno.test("import takes two concurrent values of 7 MiB, which replicas hold after a partition", async () => {
+  const values = ["a", "b"].map((letter) => ({ value: letter.repeat(7 << 20) }));
+  await assertRoundTrip([{ key: "large", values }]);
+});
+
+Deno.test("import takes more than 100 siblings of a key or an item, which replicas hold after a partition", async () => {
+  const values = Array.from({ length: 120 }, (_, n) => ({ value: `${n}` }));
+  await assertRoundTrip([{ key: "many", values }, { key: "many", type: "hash", item: "field", values }]);
+});
+
+Deno.test("import and export keep unusual keys, items, values and times of expiry", async () => {
+  const values = [{ value: "\ufeff\0\r\n\u2028", expiresMs: Number.MAX_SAFE_INTEGER - 1, contentType: " " }];
+  await assertRoundTrip([
+    ...["\ufeff", "\0", "k".repeat(1024)].map((key) => ({ key, values })),
+    ...["/w==", "/wA=", "/wE="].map((key_base64) => ({ key_base64, values })),
+    ...["items", "hash", "set", "sortedSet"].flatMap((type) =>
+      ["", "i".repeat(1024)].map((item) => ({ key: "\0".repeat(1024), type, item, values }))
+    ),
+  ]);
+});
+
+Deno.test("export: of values with the same write time, the value that readers get comes last", () => {
+  const values = ["a", "b"].map((text) => ({ value: encodeUtf8(text), crc32c: 0, writtenMs: 5 }));
+  const found = new GetResult({ values, context: new Uint8Array(0) });
+  assertEquals(JSON.parse(lineOf({ key: Uint8Array.of(1) }, found)).values.at(-1).value, found.text());
+});
+
+Deno.test("export: two exports cannot write the same file at the same time", async () => {
+  const scratch = await temporaryDirectory("denamo-export-");
+  try {
+    const first = new RealTerminal().createFile(`${scratch}/keys`);
+    first.write("first\n");
+    assertThrows(() => new RealTerminal().createFile(`${scratch}/keys`), Error, "keys.part exists");
+    first.finish();
+    assertEquals(Deno.readTextFileSync(`${scratch}/keys`), "first\n");
+  } finally {
+    await removeDirectory(scratch);
+  }
+});
+
 const line = (key: string, ...values: object[]) => JSON.stringify({ key, values }) + "\n";
 const LINES = ["a", "b", "c", "d"].map((key) => line(key, { value: key })).join("");
 
@@ -104,6 +165,7 @@ Deno.test("import: a line that is not valid ends the import, which says how to g
     [line("e", { value: "x", ttl: 5 }), /line 5: values\[0\]\.ttl: expected no field but value/],
     [line("e", { value: "x", expiresMs: "soon" }), /line 5: values\[0\]\.expiresMs: expected a whole number/],
     [`{"key":"e","key_base64":"ZQ==","values":[]}\n`, /line 5: expected either "key"/],
+    [`{"key":"e","item":"field","values":[{"value":"x"}]}\n`, /line 5: an item needs a "type"/],
   ];
   for (const [bad, says] of cases) {
     const world = await importing(LINES + bad + line("f", { value: "f" }));
@@ -126,7 +188,7 @@ Deno.test("import: imported values overwrite a key's existing values, and expire
     line("two", { value: "a" }, { value: "b", expiresMs: 5000 }, { value: "c", expiresMs: 1000 });
   const world = await importing(text, { environment });
   assertEquals(JSON.parse(world.stdout), { lines: 2, keys: 1, values: 2, expired: 2 });
-  assertEquals(world.asked, [["set", "two", {}], ["put", "two", { expiresAtMs: 5000 }]]);
+  assertEquals(world.asked, [["set", "two", {}], ["put", "two", { expiresAtMs: 5000, isImport: true }]]);
 });
 
 /** A world in which the first `failures` writes fail. */

@@ -86,6 +86,8 @@ export interface PutOptions extends SetOptions {
    * instead of options.
    */
   readonly context?: Uint8Array | null;
+  /** @ignore Only for `denamo import`: the key may get as many siblings and bytes as merges of replicas can give it. */
+  readonly isImport?: boolean;
 }
 
 /** Options of `update`. */
@@ -125,7 +127,7 @@ const KNOWN: Readonly<Record<string, readonly string[]>> = {
   get: [...CALL, "r", "sloppy"],
   set: SET,
   delete: [...CALL, "w", "sloppy", "context"],
-  put: [...SET, "context"],
+  put: [...SET, "context", "isImport"],
   update: [...CALL, "ttlMs", "w", "sloppy", "r"],
   keys: [...CALL, "prefix"],
   range: [...CALL, "from", "to", "prefix", "limit"],

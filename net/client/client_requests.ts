@@ -64,7 +64,7 @@ export class Requests {
 
   /** Make the message for a write, with a new request id. If `value` is null, the write is a delete. */
   bodyOf(key: Uint8Array, value: Uint8Array | null, options: WriteOptions): PutBody | ClientFailure {
-    const { context, w = 0, sloppy, ttlMs, expiresAtMs, replace, contentType } = options;
+    const { context, w = 0, sloppy, ttlMs, expiresAtMs, replace, contentType, isImport } = options;
     const failure = validateKey(key) ?? validateValue(value) ??
       validateCount("w", options.w, LIMITS.replicas) ?? validateCount("ttlMs", ttlMs, LIMITS.ttlMs) ??
       validateCount("expiresAtMs", expiresAtMs, Number.MAX_SAFE_INTEGER - 1) ??
@@ -77,6 +77,7 @@ export class Requests {
       context: context && context.length > 0 ? context : null,
       w,
       ...(replace && { replace }),
+      ...(isImport && { isImport }),
       ...(ttlMs !== undefined && value !== null && { ttlMs }),
       ...(expiresAtMs !== undefined && value !== null && { expiresMs: expiresAtMs }),
       ...(contentType !== undefined && value !== null && { contentType }),

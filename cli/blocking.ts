@@ -1,0 +1,64 @@
+/**
+ * Makes writes to standard output and standard error wait while the pipe is full.
+ *
+ * Another process that shares a pipe can make it non-blocking at any time. Node does so when it first prints. A write
+ * to a full pipe then fails with EAGAIN. In general it is not safe to repeat that write: Deno buffers standard output
+ * by lines, and also reports EAGAIN after it has written or buffered a part of the bytes. So this module makes the pipe
+ * block. Deno's own API cannot ask for that, but the handle of a socket of `node:net` can.
+ *
+ * The other process may undo this while a write waits. So bytes are written in pieces that Linux takes completely or
+ * not at all. Deno does not buffer a piece that ends a line or has the full length, so such a piece can be repeated.
+ */
+
+import { Socket } from "node:net";
+
+/** Linux writes up to this many bytes to a pipe atomically (PIPE_BUF). */
+const PIECE_BYTES = 4096;
+const NEWLINE = 10;
+
+export interface Stream {
+  /** Write some of the bytes. Returns their number. */
+  writeSync(bytes: Uint8Array): number;
+}
+
+interface Handle {
+  setBlocking(isBlocking: boolean): void;
+}
+
+const handles = new Map<number, Handle | null>();
+
+/** Make a pipe or a socket blocking. Returns false if the descriptor is something else, such as a file. */
+export function makeBlocking(descriptor: 1 | 2): boolean {
+  if (Deno.build.os === "windows") return false;
+  try {
+    if (!handles.has(descriptor)) {
+      handles.set(descriptor, null);
+      const socket = new Socket({ fd: descriptor, readable: false }).unref();
+      handles.set(descriptor, (socket as Socket & { _handle: Handle })._handle);
+    }
+    const handle = handles.get(descriptor);
+    handle?.setBlocking(true);
+    return Boolean(handle);
+  } catch {
+    return false;
+  }
+}
+
+/** Returns standard output (1) or standard error (2) as a stream whose writes wait while its pipe is full. */
+export function blockingStream(descriptor: 1 | 2): Stream {
+  const stream = descriptor === 1 ? Deno.stdout : Deno.stderr;
+  return {
+    writeSync(bytes) {
+      if (!makeBlocking(descriptor) || Deno.build.os !== "linux") return stream.writeSync(bytes);
+      const most = bytes.subarray(0, PIECE_BYTES);
+      const piece = most.subarray(0, most.lastIndexOf(NEWLINE) + 1 || most.length);
+      try {
+        return stream.writeSync(piece);
+      } catch (error) {
+        const isRepeatable = piece.at(-1) === NEWLINE || piece.length === PIECE_BYTES;
+        if (isRepeatable && error instanceof Deno.errors.WouldBlock) return 0;
+        throw error;
+      }
+    },
+  };
+}
