@@ -12,6 +12,7 @@ import { LIMITS } from "../actors/runtime/limits.ts";
 import { DEFAULT_ENGINE, ENGINES } from "../storage/engines.ts";
 import { defaulted, type Flag, type Flags, optional } from "./flags.ts";
 import * as kind from "./kinds.ts";
+import { repeatedField } from "../net/repeated_field.ts";
 import { didYouMean } from "../net/client/suggest.ts";
 
 export const MIB = 1024 * 1024;
@@ -229,8 +230,10 @@ export function readFile(source: string): { values: PartialConfig; problems: rea
   }
   if (!isRecord(file)) return { values: {}, problems: [`expected an object, not ${shown(file)}`] };
   const values: Record<string, unknown> = {};
-  const problems: string[] = [];
+  const repeated = repeatedField(source);
+  const problems = repeated === null ? [] : [`${repeated}: given twice`];
   const read = (path: string, value: unknown) => {
+    if (Object.hasOwn(values, path)) return void problems.push(`${path}: given twice`);
     const isField = Object.hasOwn(FIELDS, path);
     const kind = isField ? FIELDS[path as FieldPath].kind : RLDB_ONLY.get(path);
     if (kind === undefined) return void problems.push(`${path}: unknown field${didYouMean(path, KNOWN)}`);
@@ -269,6 +272,26 @@ export function resolve(...sources: readonly PartialConfig[]) {
     problems.push(`storage.persist: persist: false needs the engine memory, not ${engine}`);
   }
   return { config, problems };
+}
+
+/** The field that switches a group of fields on. */
+const SWITCHES: Readonly<Record<string, FieldPath>> = {
+  http: "http.port",
+  resp: "resp.port",
+  tracing: "tracing.endpoint",
+};
+
+/** Returns a problem for each field that has no effect, because its group is not switched on. */
+export function idleFields(config: Config): string[] {
+  return PATHS.flatMap((path) => {
+    const needed = SWITCHES[path.split(".")[0]!];
+    if (needed === undefined || config[needed] !== undefined) return [];
+    // The Redis port uses the certificate of the HTTP port.
+    const isShared = (path === "http.certificate" || path === "http.key") &&
+      config["resp.port"] !== undefined;
+    const isDefault = config[path] === FIELDS[path].absent!.value;
+    return isShared || isDefault ? [] : [`${path}: has no effect without ${needed}`];
+  });
 }
 
 /** Returns the node's data directory. By default it is named after the port, so each node on a machine has its own. */

@@ -1,9 +1,9 @@
 /** Runs a command line: finds the command, parses its flags, runs it, and turns errors into exit codes. */
 
 import { didYouMean } from "../net/client/suggest.ts";
-import { type Command, CommandError, type Context, EXIT } from "./command.ts";
+import { type Command, CommandError, type Context, EXIT, WHERE } from "./command.ts";
 import { version } from "./commands/version.ts";
-import { asksForHelp, describeFlags, isHelp, parseFlags } from "./flags.ts";
+import { asksForHelp, describeFlags, type Flags, isHelp, parseFlags } from "./flags.ts";
 import { isRequestFailure, messageOf, type RequestFailure } from "./node_client.ts";
 import { type Paint, paint } from "./paint.ts";
 
@@ -34,8 +34,9 @@ async function runCommand(command: Command, rest: readonly string[], context: Co
     terminal.out(commandHelp(command, paint(terminal.coloured)));
     return EXIT.done;
   }
-  const parsed = parseFlags(rest, command.flags);
-  const problem = garbled(rest, command) ??
+  const { flags, problems } = await withVariables(command.flags, context);
+  const parsed = parseFlags(rest, flags);
+  const problem = problems[0] ?? garbled(rest, command) ??
     (parsed.ok ? wordsProblem(parsed.words, command) ?? rivalry(parsed.values, command) : parsed.problem);
   if (problem !== undefined || !parsed.ok) {
     terminal.err(`denamo ${command.name}: ${problem}\ndenamo ${command.name} --help lists the flags\n`);
@@ -49,6 +50,20 @@ async function runCommand(command: Command, rest: readonly string[], context: Co
     terminal.err(error.message.replace(/^/gm, `denamo ${command.name}: `) + "\n");
     return error.exitCode;
   }
+}
+
+/**
+ * Applies the `DENAMO_*` variables to a command that asks a node. `DENAMO_PORT` becomes the default of `-p`, or the
+ * command would change another node than the one that the variable names. A variable is a problem if it is wrong or
+ * misspelt, and concerns the port, the user or the secret. Only `denamo server` reads the others.
+ */
+async function withVariables(flags: Flags, { terminal }: Context) {
+  if (flags["port"] !== WHERE.port) return { flags, problems: [] };
+  const { values: { port }, problems } = (await import("./config.ts")).readVariables(terminal.variables());
+  return {
+    flags: port ? { ...flags, port: { ...WHERE.port, absent: { value: port } } } : flags,
+    problems: problems.filter((problem) => /DENAMO_(USER|SECRET|PORT\b)/.test(problem)),
+  };
 }
 
 const EXIT_BY_CODE: Readonly<Record<string, number>> = {

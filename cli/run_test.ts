@@ -503,3 +503,43 @@ Deno.test("rebalance sends its request, and its plan names the new zones and wei
   const planned = await denamo("rebalance --plan", { admin: { preview }, interactive: true });
   assertMatch(planned.stdout, /11111111 gets zone b and weight 2/);
 });
+
+Deno.test("server refuses settings that it would ignore", async () => {
+  const files = {
+    "twice": '{"zone":"a","quorum":{"r":1},"zone":"b"}',
+    "dotted": '{"quorum":{"r":1},"quorum.r":2}',
+  };
+  for (
+    const [flags, problem, variables = {}] of [
+      ["--config-path twice", /zone: given twice/],
+      ["--config-path dotted", /quorum\.r: given twice/],
+      ["--http-authority ca.pem", /http\.authority: has no effect without http\.port/],
+      ["--http-host 0.0.0.0", /http\.host: has no effect without http\.port/],
+      ["--tracing-sample 0.5", /tracing\.sample: has no effect without tracing\.endpoint/],
+      ["--tracing-jaeger --tracing-endpoint http://a:1/b", /give only one of/],
+      ["--secret-path file", /has no effect while DENAMO_SECRET is set/, {
+        DENAMO_SECRET: crypto.randomUUID(),
+      }],
+    ] as const
+  ) {
+    const world = new World({ files, variables });
+    world.startNode = () => Promise.reject(new Error("the node was started"));
+    const { code, stderr } = await denamo(`server ${flags}`, world);
+    assertMatch(stderr, problem);
+    assertEquals(code, 2);
+  }
+});
+
+Deno.test("a command asks the node at DENAMO_PORT unless it has -p, and refuses a misspelt variable", async () => {
+  const asked = async (line: string, variables: Record<string, string>) => {
+    const world = new World({ variables, admin: { leave: CHANGED } });
+    const connect = world.connect.bind(world);
+    let address = "";
+    world.connect = (...given) => (address = String(given[0]), connect(...given));
+    return (await denamo(line, world)).stderr || address;
+  };
+  assertEquals(await asked("leave", { DENAMO_PORT: "3002" }), "127.0.0.1:3002");
+  assertEquals(await asked("leave -p 3003", { DENAMO_PORT: "3002" }), "127.0.0.1:3003");
+  assertEquals(await asked("leave", { DENAMO_PORT: "tcp://10.0.0.1:3002" }), "127.0.0.1:3001");
+  assertMatch(await asked("leave", { DENAMO_USER_PAHT: "shop.user" }), /did you mean DENAMO_USER_PATH/);
+});

@@ -70,6 +70,7 @@ const PURE = new Set([
   "net/wire/frame.ts",
   "net/wire/sent_at.ts",
   "net/client/suggest.ts",
+  "net/repeated_field.ts",
   "storage/engine.ts",
   "storage/engines.ts",
   "storage/log_records.ts",

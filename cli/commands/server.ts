@@ -105,10 +105,20 @@ function configure(flags: Readonly<Record<string, unknown>>, { terminal }: Conte
       problems.push(`${path}: cannot be read: ${reasonOf(error)}`);
     }
   }
+  if (flags["tracing-jaeger"] === true && flags["tracing-endpoint"] !== undefined) {
+    problems.push("give only one of --tracing-jaeger and --tracing-endpoint");
+  }
   if (problems.length > 0) throw new CommandError(problems.join("\n"), EXIT.usage);
   const jaeger = flags["tracing-jaeger"] === true ? { "tracing.endpoint": JAEGER } : {};
   const resolved = settings.resolve({ ...jaeger, ...settings.readFlags(flags) }, variables.values, file);
-  if (resolved.problems.length > 0) throw new CommandError(resolved.problems.join("\n"), EXIT.usage);
+  problems.push(...resolved.problems, ...settings.idleFields(resolved.config));
+  const hasSecret = settings.bareText(environment[settings.SECRET_VARIABLE] ?? "") !== "";
+  if (hasSecret && resolved.config["secret.path"] !== undefined) {
+    problems.push(
+      `secret.path: has no effect while ${settings.SECRET_VARIABLE} is set; give only one of them`,
+    );
+  }
+  if (problems.length > 0) throw new CommandError(problems.join("\n"), EXIT.usage);
   return { config: resolved.config, warnings: variables.ignored };
 }
 
