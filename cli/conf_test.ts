@@ -20,7 +20,7 @@ import { World, type WorldOptions } from "./testing/world.ts";
 const read = (path: string) => Deno.readTextFileSync(new URL(path, import.meta.url));
 const PAGE = read("RUNNING.md");
 const IMAGE = read("conf/Containerfile");
-const SECRET = "s".repeat(40);
+const SECRET = "x7Kq9ZpL2mWv8RtB4nYc6HsD1fGj3AeU";
 
 /** The options of the node that a command line starts, given these variables and files. */
 async function started(line: string, options: WorldOptions): Promise<NodeOptions> {

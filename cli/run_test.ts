@@ -460,7 +460,7 @@ Deno.test("server: it listens on a non-loopback address only if it is given the 
     assertEquals([open.code, open.started], [2, undefined]);
     assertMatch(open.stderr, /needs the cluster's secret: make one with "denamo secret new FILE"/);
   }
-  const [SECRET, NEW] = ["s".repeat(40), "n".repeat(40)];
+  const [SECRET, NEW] = ["x7Kq9ZpL2mWv8RtB4nYc6HsD1fGj3AeU", "Pz5uE0wNk8TbQ3rXh6LmV9cJy2GdS7aF"];
   const given = async (line: string, options: ConstructorParameters<typeof World>[0]) => {
     const world = new World({ environment: machine({}), ...options });
     void run(`server --host 192.0.2.7${line}`.split(" "), world);
@@ -473,6 +473,8 @@ Deno.test("server: it listens on a non-loopback address only if it is given the 
   assertEquals(await given("", { files, variables: { DENAMO_SECRET_PATH: "old" } }), [SECRET]);
   assertEquals(await given(" --secret-path both", { files }), [NEW, SECRET]);
   assertMatch((await denamo("server --secret-path gone")).stderr, /no such file/);
+  const weak = await denamo("server --secret-path weak", { files: { weak: "a".repeat(32) } });
+  assertEquals([weak.code, weak.stderr.includes("easy to guess")], [2, true]);
   for (const text of ["", "short"]) {
     const { stderr } = await denamo("server --secret-path bad", { files: { bad: text } });
     assertEquals(stderr, "denamo server: bad: expected a secret of at least 32 characters\n");

@@ -23,7 +23,7 @@ import { outsideOf, type Ports } from "./socket_actors.ts";
 import { LISTENER_CORE } from "./native/listener_options.ts";
 import { identify } from "./wire/greet.ts";
 import { drain, DRAIN_MS, LEFT, NodeState, REMOVED } from "../actors/node/state.ts";
-import { type NodeOptions, settingsOf } from "../actors/node/options.ts";
+import { type NodeOptions, secretProblem, settingsOf } from "../actors/node/options.ts";
 import { type Materials, materialsOf, partsOf, VERSION } from "../actors/node/parts.ts";
 import { formatAddress } from "../actors/runtime/address.ts";
 import { renew, secured, secureNetworkOf } from "./wire/secured.ts";
@@ -126,6 +126,8 @@ export class Node implements AsyncDisposable {
    * secrets are disconnected. If the secrets cannot be used, the call rejects, and the node keeps the old ones.
    */
   async renew({ secrets = [], http }: Pick<NodeOptions, "secrets" | "http">): Promise<void> {
+    const problem = secretProblem(secrets);
+    if (problem !== null) throw new RangeError(problem);
     if (secrets.length > 0) await renew(this.#state.environment, { secrets });
     if (http !== undefined) this.#http?.renew(http);
   }

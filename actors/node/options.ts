@@ -1,4 +1,5 @@
 import type { ConflictPolicy } from "../objects/conflicts.ts";
+import { isGuessable } from "../runtime/guessable.ts";
 import { LIMITS } from "../runtime/limits.ts";
 import type { SyncPolicy } from "../../storage/engine.ts";
 import { DEFAULT_ENGINE, type EngineName } from "../../storage/engines.ts";
@@ -9,9 +10,9 @@ export interface NodeOptions {
   /** The address to listen on. Without `secrets`, it must be a loopback address. Default `127.0.0.1`. */
   readonly host?: string;
   /**
-   * The cluster's secret, with at least 32 characters. With a secret, every connection is encrypted, and only processes
-   * that know it and users with a password can connect. To change the secret, list the new one and then the old one for
-   * a while: the node accepts both, and uses the first one to connect to other nodes. Default none.
+   * The cluster's secret: at least 32 random characters. With a secret, every connection is encrypted, and only
+   * processes that know it and users with a password can connect. To change the secret, list the new one and then the
+   * old one for a while: the node accepts both, and uses the first one to connect to other nodes. Default none.
    */
   readonly secrets?: readonly string[];
   /** The port of the native protocol; 0 takes a free port. Default 3001. */
@@ -114,7 +115,7 @@ export function settingsOf(options: NodeOptions) {
   if (advertise !== undefined && parseAddress(advertise) === null) {
     throw new RangeError(`advertise: ${advertise} is not host:port`);
   }
-  const problem = hostProblem(host, advertise, secrets.length > 0);
+  const problem = secretProblem(secrets) ?? hostProblem(host, advertise, secrets.length > 0);
   if (problem !== null) throw new RangeError(problem);
   if (resp?.host !== undefined && !isLoopback(resp.host) && secrets.length === 0) {
     throw new RangeError(
@@ -153,4 +154,11 @@ export function hostProblem(host: string, advertise: string | undefined, hasSecr
     return `advertise: ${host} means every address of this machine; give the one at which other nodes reach this node`;
   }
   return null;
+}
+
+/** Returns why a node may not use these secrets; null if it may. The text does not show a secret. */
+export function secretProblem(secrets: readonly string[]): string | null {
+  if (!secrets.some((secret) => isGuessable(secret, LIMITS.secretChars))) return null;
+  return `the cluster's secret is easy to guess: it needs at least ${LIMITS.secretChars} characters, and they must ` +
+    `be random; make one with "denamo secret new FILE"`;
 }

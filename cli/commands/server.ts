@@ -1,6 +1,6 @@
 import { JAEGER } from "../../net/http/trace_export.ts";
 import type { NodeOptions } from "../../net/node.ts";
-import { hostProblem } from "../../actors/node/options.ts";
+import { hostProblem, secretProblem } from "../../actors/node/options.ts";
 import { formatAddress } from "../../actors/runtime/address.ts";
 import { command, CommandError, type Context, EXIT, given, reasonOf } from "../command.ts";
 import * as settings from "../config.ts";
@@ -40,7 +40,7 @@ export const server = command({
       throw new CommandError(error, EXIT.usage);
     }
     const hasSecret = keys.secrets!.length > 0;
-    const problem = hostProblem(config.host, config.advertise, hasSecret) ??
+    const problem = secretProblem(keys.secrets!) ?? hostProblem(config.host, config.advertise, hasSecret) ??
       await wrongDirectory(flags, config, context);
     if (problem !== null) throw new CommandError(problem, EXIT.usage);
     const others = otherAuthorities(terminal.variables());

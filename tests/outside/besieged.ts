@@ -3,7 +3,7 @@
 import { connect, type ConnectionOptions } from "node:tls";
 import { concatBytes, decodeUtf8 } from "../../actors/runtime/bytes.ts";
 import { Client } from "../../net/client/client.ts";
-import { type Running, Scratch, until } from "./harness.ts";
+import { newSecret, type Running, Scratch, until } from "./harness.ts";
 import { Hosts } from "./hosts.ts";
 
 /** The port of each node. */
@@ -106,7 +106,7 @@ export class Besieged implements AsyncDisposable {
   /** The directory that contains all files of the cluster. */
   readonly path = this.#scratch.path;
   readonly secretPath = `${this.path}/cluster.secret`;
-  readonly secret = crypto.getRandomValues(new Uint8Array(32)).toHex();
+  readonly secret = newSecret();
   client!: Client;
 
   static async start(): Promise<Besieged> {

@@ -11,7 +11,7 @@ import { type Answerer, HttpPort } from "../../net/http/http_port.ts";
 import { Node, type NodeOptions } from "../../net/node.ts";
 import { Client } from "../../net/client/client.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
-import { freePorts, isInstalled, ROOT, Scratch, Server, until } from "./harness.ts";
+import { freePorts, isInstalled, newSecret, ROOT, Scratch, Server, until } from "./harness.ts";
 
 /** A node with an HTTP port. */
 class HttpNode implements AsyncDisposable {
@@ -486,7 +486,7 @@ Deno.test("HTTP: through any member, a membership change can first be previewed 
 Deno.test("HTTP: with a secret, users log in over HTTPS, and may do what their role allows", async () => {
   const authority = await newAuthority();
   const certificate = await signedBy(authority, ["localhost"], 1);
-  const secrets = ["0123456789abcdef0123456789abcdef"];
+  const secrets = [newSecret()];
   await using http = await HttpNode.start({ secrets, http: { port: freePorts(1)[0]!, ...certificate } });
   await using root = await Client.connect(http.node.address, { secrets });
   const password = "a random text of 24 letters";

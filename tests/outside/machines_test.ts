@@ -5,9 +5,9 @@
 import { assertEquals } from "../../actors/runtime/testing/assert.ts";
 import { Client } from "../../net/client/client.ts";
 import { Node, type NodeOptions } from "../../net/node.ts";
-import { freePorts, Scratch, until } from "./harness.ts";
+import { freePorts, newSecret, Scratch, until } from "./harness.ts";
 
-const secrets = ["s".repeat(40)];
+const secrets = [newSecret()];
 
 /** Start two nodes, the second one with `seed` as its seed. Check that they form a cluster and store a value. */
 async function meet(seed: string, first: NodeOptions, second: NodeOptions): Promise<void> {

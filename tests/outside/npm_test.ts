@@ -3,9 +3,9 @@
 import { buildPackage } from "../../cli/npm.ts";
 import { assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
 import type { ConnectOptions } from "../../net/api/client_mod.ts";
-import { isInstalled, ROOT, Running, Scratch, Trio } from "./harness.ts";
+import { isInstalled, newSecret, ROOT, Running, Scratch, Trio } from "./harness.ts";
 
-const SECRET = "0123456789abcdef".repeat(3);
+const SECRET = newSecret().slice(0, 40);
 
 /** Makes all calls. Then it writes keys, until it has written 100 since the test typed a line. */
 const PROGRAM = `
@@ -45,7 +45,7 @@ assert.deepEqual([...keys], ["cart"]);
 
 if (options.secrets) {
   const { authority } = await patiently(() => client.admin("users", {}));
-  const ann = { name: "ann", password: "a password with 24 letters" };
+  const ann = { name: "ann", password: "Pz5uE0wNk8TbQ3rXh6LmV9cJ" };
   const rights = { role: "read", prefixes: [] } as const;
   const added = await client.admin("changeUser", { ...ann, rights }, { timeoutMs: 30_000 });
   assert.deepEqual(added, { ok: true });

@@ -1,12 +1,14 @@
 /** Tests of a cluster that other machines can reach, so that it needs a secret. */
 
+import { hkdfSync, X509Certificate } from "node:crypto";
+import { credentialsOf } from "../../actors/runtime/real/credentials.ts";
 import { assertEquals, assertMatch, assertRejects } from "../../actors/runtime/testing/assert.ts";
 import { Client } from "../../net/client/client.ts";
 import { DenamoError } from "../../net/client/errors.ts";
 import { Node, type NodeOptions } from "../../net/node.ts";
-import { freePorts, until } from "./harness.ts";
+import { freePorts, newSecret, Scratch, until } from "./harness.ts";
 
-const [OURS, THEIRS] = ["our secret ".repeat(4), "their secret ".repeat(4)];
+const [OURS, THEIRS] = [newSecret(), newSecret()];
 
 /** Start a node on all addresses of this machine. Its data directory is in `dir`. */
 async function start(dir: string, options: NodeOptions = {}): Promise<Node> {
@@ -70,4 +72,27 @@ Deno.test("FAULTS 74: clients with the secret can use every node; clients and no
   ]);
   for (const node of [stranger, second, first]) await node.stop();
   await Deno.remove(dir, { recursive: true });
+});
+
+Deno.test("a node refuses a secret or a password that is easy to guess, also while it serves", async () => {
+  using scratch = new Scratch();
+  const weak = "a".repeat(32);
+  const tryToStart = async (secrets: string[]) => await (await start(scratch.path, { secrets })).stop();
+  await assertRejects(() => tryToStart([weak]), RangeError, "easy to guess");
+  await assertRejects(() => tryToStart([OURS, weak]), RangeError, "easy to guess");
+  await using node = await start(scratch.path);
+  await assertRejects(() => node.renew({ secrets: [OURS, weak] }), RangeError, "easy to guess");
+  await using root = await Client.connect(node.address, { secrets: [OURS] });
+  const user = { name: "ann", rights: { role: "admin", prefixes: [] }, password: weak } as const;
+  await assertRejects(() => root.admin("changeUser", user), DenamoError, "random characters");
+});
+
+Deno.test("the certificate that strangers see has no fast hash of a secret that a person has chosen", async () => {
+  const showsFastHash = async (secret: string) => {
+    const { certificates: [shown] } = await credentialsOf({ secrets: [secret] });
+    const hash = new Uint8Array(hkdfSync("sha256", secret, "", "denamo name", 8)).toHex();
+    return new X509Certificate(shown!.certificate).issuer.includes(hash);
+  };
+  assertEquals(await showsFastHash("the-quick-brown-fox-jumps-over-the-lazy-dog"), false);
+  assertEquals(await showsFastHash(OURS), true, "a generated secret keeps its certificates and user files");
 });

@@ -15,10 +15,10 @@ import { writeMessage } from "../../net/wire/messages/message.ts";
 import { PUT } from "../../net/wire/messages/key_messages.ts";
 import { Node, type NodeOptions } from "../../net/node.ts";
 import { answerTo, Besieged, PORT, Relay, secretAnswerTo, socketsOn, STRANGER } from "./besieged.ts";
-import { Scratch, until } from "./harness.ts";
+import { newSecret, Scratch, until } from "./harness.ts";
 import { Hosts, mayMakeHosts } from "./hosts.ts";
 
-const THEIRS = "their secret ".repeat(4);
+const THEIRS = newSecret();
 
 /** The bytes of a client that sends a hello, and a write that overwrites `key` with this context. */
 function overwriting(key: string, context: Uint8Array): Uint8Array {

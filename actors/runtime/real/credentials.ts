@@ -5,10 +5,13 @@
  * each other, any stranger could ask for it and get it. Here the private key of a certificate authority is derived from
  * the secret. Every process that knows the secret signs a certificate for itself when it starts, and trusts the
  * certificates that this authority has signed. The secret itself is never sent.
+ *
+ * But every stranger gets a node's certificate, and can test guesses of the secret against it without asking the node.
+ * So a secret that a person may have chosen goes through scrypt (RFC 7914) first, which makes each guess expensive.
  */
 
 import { Buffer } from "node:buffer";
-import { createECDH, hkdfSync } from "node:crypto";
+import { createECDH, hkdfSync, scrypt } from "node:crypto";
 import * as x509 from "@peculiar/x509";
 import { concatBytes, encodeUtf8, fromHex, toHex } from "../bytes.ts";
 import { LIMITS } from "../limits.ts";
@@ -67,6 +70,10 @@ const ORDER = 0xffffffff00000000ffffffffffffffffbce6faada7179e84f3b9cac2fc632551
 /** Seed length for a 32-byte private key. The 8 extra bytes make the modulo bias negligible (FIPS 186-5, A.2.1). */
 const SEED_BYTES = 40;
 const NAME_BYTES = 8;
+/** The form of a secret from `denamo secret new`: 256 random bits, which nobody can guess even with a fast hash. */
+const GENERATED = /^[\w-]{43}=$/;
+/** The cost of scrypt: 32 MiB of memory, and about a tenth of a second. */
+const SCRYPT = { N: 2 ** 15, r: 8, p: 1, maxmem: 64 * 1024 * 1024 };
 /** The validity period of certificates. It is very long, so that a wrong clock cannot make them invalid. */
 const VALID = { notBefore: new Date("1970-01-01"), notAfter: new Date("2200-01-01") };
 
@@ -79,13 +86,14 @@ export async function credentialsOf({ secrets }: Keys): Promise<Credentials> {
   if (secrets.some((secret) => secret.length < LIMITS.secretChars)) {
     throw new RangeError(`a cluster's secret needs at least ${LIMITS.secretChars} characters`);
   }
-  const authorities = await Promise.all(secrets.map(authorityOf));
+  const roots = await Promise.all(secrets.map(stretch));
+  const authorities = await Promise.all(roots.map(authorityOf));
   return {
     authorities: authorities.map(({ certificate }) => certificate.toString("pem")),
     name: EVERY_NODE,
     certificates: await Promise.all(authorities.map(certificateBy)),
-    sealKeys: secrets.map((secret) => derive(secret, "seal", PASS_BYTES)),
-    passes: secrets.map((secret) => derive(secret, "pass", PASS_BYTES)),
+    sealKeys: roots.map((root) => derive(root, "seal", PASS_BYTES)),
+    passes: roots.map((root) => derive(root, "pass", PASS_BYTES)),
   };
 }
 
@@ -116,7 +124,7 @@ function withLength(text: string): Uint8Array {
 type Authority = Awaited<ReturnType<typeof authorityOf>>;
 
 /** Create the certificate authority of a secret. All processes that know the secret get the same keys and name. */
-async function authorityOf(secret: string) {
+async function authorityOf(secret: Uint8Array) {
   const keys = await keysOf(secret);
   const name = `${toHex(derive(secret, "name", NAME_BYTES))}.${EVERY_NODE}`;
   const certificate = await x509.X509CertificateGenerator.createSelfSigned({
@@ -154,7 +162,7 @@ async function certificateBy({ name, keys: { privateKey: signingKey } }: Authori
   return { name, certificate: certificate.toString("pem"), key };
 }
 
-async function keysOf(secret: string): Promise<CryptoKeyPair> {
+async function keysOf(secret: Uint8Array): Promise<CryptoKeyPair> {
   const seed = derive(secret, "certificate authority", SEED_BYTES);
   const number = BigInt(`0x${toHex(seed)}`) % (ORDER - 1n) + 1n;
   const scalar = fromHex(number.toString(16).padStart(64, "0"))!;
@@ -169,8 +177,16 @@ async function keysOf(secret: string): Promise<CryptoKeyPair> {
   return { privateKey, publicKey };
 }
 
+/** Returns the bytes from which all keys of a secret are derived. */
+function stretch(secret: string): Promise<Uint8Array> {
+  if (GENERATED.test(secret)) return Promise.resolve(encodeUtf8(secret));
+  return new Promise((resolve, reject) =>
+    scrypt(secret, "denamo secret", PASS_BYTES, SCRYPT, (error, key) => error ? reject(error) : resolve(key))
+  );
+}
+
 /** Derive a key for one `purpose` from the secret (HKDF, RFC 5869). A leaked key does not reveal the secret. */
-function derive(secret: string, purpose: string, sizeBytes: number): Uint8Array {
+function derive(secret: Uint8Array, purpose: string, sizeBytes: number): Uint8Array {
   return new Uint8Array(hkdfSync("sha256", secret, "", `denamo ${purpose}`, sizeBytes));
 }
 

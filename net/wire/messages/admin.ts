@@ -3,6 +3,7 @@
 import { MOST_PREFIXES, type Role, ROLES } from "../../../actors/access/users.ts";
 import { CONFLICT_POLICIES } from "../../../actors/objects/conflicts.ts";
 import type { OperatorProtocol } from "../../../actors/operator/operator_protocol.ts";
+import { isGuessable } from "../../../actors/runtime/guessable.ts";
 import { LIMITS } from "../../../actors/runtime/limits.ts";
 import type { AskKind, Body, Kind } from "../../../actors/runtime/messages.ts";
 import {
@@ -20,6 +21,7 @@ import {
   type Same,
   type Shape,
   type Shaped,
+  ShapeError,
   text,
 } from "../../../actors/runtime/shape.ts";
 
@@ -31,6 +33,13 @@ const member = record({
   zone: text(LIMITS.nameBytes),
   weight: real(Number.MIN_VALUE, 1e6),
 });
+
+/** A new password. It must be random, because nodes check passwords with a fast hash. */
+const password: Shape<string> = (value, path) => {
+  const given = text(LIMITS.nameBytes, LIMITS.passwordChars)(value, path);
+  if (!isGuessable(given, LIMITS.passwordChars)) return given;
+  throw new ShapeError(path, `at least ${LIMITS.passwordChars} random characters without a pattern`, value);
+};
 
 /** An optional field of membership requests: the ring version (epoch) on which the change was planned. */
 const planned = { epoch: optional(integer(1)) };
@@ -119,7 +128,7 @@ const REQUESTS = {
       rights: nullable(
         record({ role: oneOf(...ROLES), prefixes: list(text(LIMITS.keyBytes, 1), MOST_PREFIXES) }),
       ),
-      password: nullable(text(LIMITS.nameBytes, LIMITS.passwordChars)),
+      password: nullable(password),
     }),
     isChange: true,
   },

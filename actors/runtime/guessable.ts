@@ -1,0 +1,26 @@
+/**
+ * Recognises secrets and passwords that are long enough, but follow a pattern.
+ *
+ * No function can tell whether a text is random. This one counts the characters that a guesser could not predict from
+ * the two characters before them. A random text has hardly any predictable characters, even if it has only hex digits.
+ */
+
+/** Runs of keys, and words that people like to put into secrets. */
+const COMMON = "qwertyuiop qwertzuiop azertyuiop asdfghjkl zxcvbnm 1234567890 " +
+  "password passphrase secret changeme denamo cluster admin example default";
+
+/** The share of the minimum length that must be unpredictable. A random hex text fails about once in a million. */
+const LEAST_SHARE = 2 / 3;
+
+/** Whether a text is shorter than `leastChars`, or consists mostly of repetitions, sequences and common words. */
+export function isGuessable(text: string, leastChars: number): boolean {
+  const lower = text.toLowerCase();
+  const stepTo = (at: number) => lower.charCodeAt(at) - lower.charCodeAt(at - 1);
+  let unpredictable = 2;
+  for (let at = 2; at < lower.length; at++) {
+    const three = lower.slice(at - 2, at + 1);
+    const isSequence = stepTo(at) === stepTo(at - 1) && Math.abs(stepTo(at)) <= 1;
+    if (!isSequence && lower.indexOf(three) === at - 2 && !COMMON.includes(three)) unpredictable++;
+  }
+  return text.length < leastChars || unpredictable < LEAST_SHARE * leastChars;
+}
