@@ -19,6 +19,7 @@ import { TraceExport } from "./http/trace_export.ts";
 import { listen } from "./native/listener.ts";
 import { NODE_CORES } from "../actors/node/cores.ts";
 import { PROTOCOL_VERSION, type Version } from "../actors/runtime/protocol_version.ts";
+import { watchOwnAddress, whyAddressIsTaken } from "./own_address.ts";
 import { outsideOf, type Ports } from "./socket_actors.ts";
 import { LISTENER_CORE } from "./native/listener_options.ts";
 import { identify } from "./wire/greet.ts";
@@ -95,15 +96,19 @@ export class Node implements AsyncDisposable {
     if (problem !== null) throw new Error(problem);
     const log = new CountedLog({ ...world, isVerbose: options.logLevel === "debug" });
     const env = await secured({ ...world, log }, settings.keys);
+    const { advertise } = settings;
+    const taken = advertise === undefined ? null : await whyAddressIsTaken(env, advertise);
     const socket = await listen(env.network, { host: settings.host, port: settings.port });
     let journal: NodeJournal | null = null;
     const reserve = new Reserve(env, settings.path, settings.reserveBytes);
     try {
+      // A port that is in use is reported first. This check comes before the data directory is created.
+      if (taken !== null) throw new Error(taken);
       journal = await openJournal(settings, { ...env, disk: reserveDisk(env.disk, reserve) });
       clearSnapshot({ settings, environment: env });
-      const address = settings.advertise ?? formatAddress(socket.endpoint);
+      const address = advertise ?? formatAddress(socket.endpoint);
       const ring = await ringOf(settings, env, journal, address);
-      await refuseSecondProcess((at) => identify(env, at), journal, { path: settings.path, ring, address });
+      await refuseSecondProcess((at) => identify(env, at), journal, { ...settings, ring, address });
       const state = new NodeState(settings, env, journal, address, ring, version);
       const network = secureNetworkOf(env);
       const prepared = { settings, env, isSimulated: environment !== undefined, cores, journal, reserve };
@@ -175,6 +180,7 @@ async function serve(
   const ports = { ...native, resp, http, openHttp, traces };
   await system.start(nodeTree(partsOf(materials, outsideOf(materials, ports))));
   reserve.keep();
+  if (state.settings.advertise !== undefined) watchOwnAddress(state, system);
   void system.terminated.then(() => reserve.stop());
   void system.terminated.then(() => budget.close());
   env.log.info("serving", {

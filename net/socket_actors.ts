@@ -7,6 +7,8 @@ import type { LeadProtocol } from "../actors/lead/lead_protocol.ts";
 import type { KeyListerProtocol } from "../actors/listing/listing_protocol.ts";
 import type { NodeOptions } from "../actors/node/options.ts";
 import type { OperatorActorProtocol } from "../actors/operator/operator_protocol.ts";
+import { NOT_REACHED, notReached, probe } from "../actors/operator/reach.ts";
+import type { Facts } from "../actors/gossiper/facts.ts";
 import { isLeaving } from "../actors/ring_manager/moves.ts";
 import type { Listener, Network } from "../actors/runtime/environment.ts";
 import type { AnyActorSpec } from "../actors/runtime/mod.ts";
@@ -23,6 +25,7 @@ import { RequestFigures } from "./request_figures.ts";
 import { redisPort } from "./resp/redis_port.ts";
 import { ControlCodec } from "./wire/control_codec.ts";
 import { identify } from "./wire/greet.ts";
+import type { Refused } from "./wire/messages/handshake_messages.ts";
 import { CONTROL } from "./wire/registry.ts";
 import { secureNetworkOf } from "./wire/secured.ts";
 import {
@@ -60,15 +63,22 @@ export function outsideOf(materials: Materials, ports: Ports): Outside {
   const control = new ControlCodec(CONTROL, () => env.clock.now());
   const onBusy = (node: NodeId) =>
     void system.ref<CoordinatorProtocol>("coordinator").tell("peerBusy", { node });
+  const otherNodes: Outside["others"] = {
+    ask: (...request) => askAt(env, ...request),
+    async identify(at) {
+      const { nodeId: node, startNumber, address, clusterId } = await identify(env, at);
+      return { node, life: startNumber, address, clusterId };
+    },
+  };
+  const checkAddress = async ({ nodeId: id, address }: Facts): Promise<Refused | null> => {
+    const member = state.ring.members.find((one) => one.id === id);
+    if (member === undefined || state.addresses.of(member) === address) return null;
+    const why = await probe(otherNodes, { id, address });
+    return why === null ? null : { code: NOT_REACHED, message: notReached(facts.address, address, why) };
+  };
   return {
     dashboard: httpPort && dashboardOf(httpPort.options, facts.address),
-    others: {
-      ask: (...request) => askAt(env, ...request),
-      async identify(at) {
-        const { nodeId: node, startNumber, address, clusterId } = await identify(env, at);
-        return { node, life: startNumber, address, clusterId };
-      },
-    },
+    others: otherNodes,
     onRequest: (elapsedMs) => figures.durations.observe(elapsedMs),
     status: () => ({ openHttp, certificates: httpPort?.certificates ?? [], traces: traces?.status ?? null }),
     peers: peers({
@@ -76,6 +86,7 @@ export function outsideOf(materials: Materials, ports: Ports): Outside {
       control,
       currentRing: () => state.ring,
       addressOf: (member) => state.addresses.of(member),
+      checkAddress,
       onIntroduced: (member) => state.onIntroduced(member),
       setTransport: (transport) => {
         state.transport = transport;
@@ -86,6 +97,8 @@ export function outsideOf(materials: Materials, ports: Ports): Outside {
         if (state.isDuplicate(member, code)) {
           end(state, system, `${duplicate(state)}, as member ${member} reports`);
         }
+        if (code === NOT_REACHED) state.notReachedBy.add(member);
+        else state.notReachedBy.delete(member);
         if (forgotten !== null) void onForgotten(materials, forgotten);
         // A node that was removed from the cluster while it was down finds out when a member refuses its connection.
         if (code === "removed") onRemoved(materials, isLeaving(state.ring, facts.nodeId));
@@ -106,6 +119,7 @@ export function outsideOf(materials: Materials, ports: Ports): Outside {
         socket,
         deliver: (envelope) => system.deliver(envelope),
         send: (envelope) => state.transport?.send(envelope) ?? false,
+        checkAddress,
         onIntroduced: async (peer) => {
           state.onIntroduced(peer);
           if (facts.isMember(peer.nodeId)) await state.starts.onIntroduced(peer);

@@ -3,7 +3,7 @@ import { isGuessable } from "../runtime/guessable.ts";
 import { LIMITS } from "../runtime/limits.ts";
 import type { SyncPolicy } from "../../storage/engine.ts";
 import { DEFAULT_ENGINE, type EngineName } from "../../storage/engines.ts";
-import { isLoopback, parseAddress } from "../runtime/address.ts";
+import { isLoopback, isWildcard, parseAddress } from "../runtime/address.ts";
 
 /** The options of a node. Each of them has a default; see `cli/README.md`. */
 export interface NodeOptions {
@@ -150,8 +150,9 @@ export function hostProblem(host: string, advertise: string | undefined, hasSecr
     return `host: other machines reach ${host}, so the node needs the cluster's secret: make one with ` +
       `"denamo secret new FILE" and start every node with --secret-path FILE`;
   }
-  if (/^(0\.0\.0\.0|::)$/.test(host) && advertise === undefined) {
-    return `advertise: ${host} means every address of this machine; give the one at which other nodes reach this node`;
+  const shown = advertise === undefined ? host : parseAddress(advertise)?.host ?? "";
+  if (isWildcard(shown)) {
+    return `advertise: ${shown} means every address of this machine; give the one at which other nodes reach this node`;
   }
   return null;
 }

@@ -9,6 +9,7 @@ import type { Ring } from "../ring_manager/ring.ts";
 import { bytesOf, sentence, struct, u32 } from "../runtime/binary.ts";
 import { readWhole } from "../runtime/byte_reader.ts";
 import type { NodeJournal } from "./node_journal.ts";
+import type { Settings } from "./options.ts";
 import type { Facts } from "../gossiper/facts.ts";
 
 const savedAddress = struct({ startNumber: u32, address: sentence });
@@ -38,12 +39,17 @@ function factOf(node: NodeId): string {
 export async function refuseSecondProcess(
   identify: (address: string) => Promise<Facts>,
   journal: NodeJournal,
-  { path, ring, address }: { readonly path: string; readonly ring: Ring; readonly address: string },
+  { path, seeds, ring, address }: Pick<Settings, "path" | "seeds"> & {
+    readonly ring: Ring;
+    readonly address: string;
+  },
 ): Promise<void> {
   const { identity: id, bootId } = journal;
   const before = loadAddress(journal, id)?.address ??
     ring.members.find((member) => member.id === id)?.address;
-  if (ring.members.length === 1 || before === undefined || before === address) return;
+  // The copy of a single node may run beside it as a cluster of its own, unless its seeds say that it wants to join.
+  const isOnItsOwn = ring.members.length === 1 && seeds.length === 0;
+  if (isOnItsOwn || before === undefined || before === address) return;
   const facts = await identify(before).catch(() => null);
   if (facts?.nodeId !== id || facts.bootId === bootId || facts.clusterId !== ring.clusterId) return;
   throw new Error(

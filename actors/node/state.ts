@@ -59,6 +59,8 @@ export class NodeState {
   readonly trust: TrustKeeper;
   /** Boot ids of this node's earlier runs that were missing from its restored journal, and are being saved now. */
   readonly learning = new Set<string>();
+  /** The members that refuse this node, because they do not reach it at its new address. */
+  readonly notReachedBy = new Set<NodeId>();
   /** Remembers the boot ids of the other nodes, to detect a node that restarts from an older copy of its disk. */
   readonly starts: Starts;
   readonly addresses: Addresses;
@@ -192,6 +194,7 @@ export class NodeState {
     return {
       isStopping: this.condition !== null,
       refusing: this.#journal.refusing,
+      notReachedBy: this.notReachedBy,
       isConfirmed,
       isMoved,
       hasLostVote: isMoved ? !savedTrust(this.#journal).remembersVotes : !mayVote,

@@ -1,6 +1,6 @@
 /**
  * A member admits a new node to the cluster. It plans the next ring, and the members vote on this ring
- * (`actors/ring_manager/commit.ts`).
+ * (`actors/ring_manager/commit.ts`). Before that, the members must reach the new node at its address (`reach.ts`).
  *
  * In an empty cluster no partition has to move, so this one vote completes the join. During the vote the members refuse
  * client writes, so that they stay empty. In a cluster with data, the vote only starts the move of partitions to the
@@ -10,8 +10,18 @@
 import type { Change } from "../ring_manager/plan.ts";
 import { HASH_NAME, type Ring } from "../ring_manager/ring.ts";
 import { encodeRing } from "../ring_manager/ring_codec.ts";
-import { agree, asPlanned, EMPTY_ONLY, isAway, refusal, wishFor } from "./moving.ts";
+import {
+  agree,
+  asPlanned,
+  believedAlive,
+  currentRing,
+  EMPTY_ONLY,
+  isAway,
+  refusal,
+  wishFor,
+} from "./moving.ts";
 import { AFTER_YOU, ASK, goesFirst, type Operator, type OperatorOptions } from "./options.ts";
+import { NOT_REACHED, whyNotReached } from "./reach.ts";
 import type { Refusal } from "../ring_manager/ring_protocol.ts";
 import type { AdmitOutcome, Candidate } from "./operator_protocol.ts";
 
@@ -19,7 +29,12 @@ import type { AdmitOutcome, Candidate } from "./operator_protocol.ts";
 export async function admit(self: Operator, candidate: Candidate): Promise<AdmitOutcome> {
   const { options, candidacy } = self;
   const { member: { id: node }, isFirst } = candidate;
-  if (node === options.node) return refusal("bad-address", "that is the address of this node itself");
+  if (node === options.node) {
+    return refusal(
+      "bad-address",
+      "that is the address of this node itself, or of a copy of its data directory",
+    );
+  }
   if (candidacy.misplaced !== null) return refusal("misplaced", candidacy.misplaced.message);
   if (candidacy.isJoining) {
     const { claim, inDoubtWith } = candidacy;
@@ -47,6 +62,12 @@ async function letIn(self: Operator, candidate: Candidate): Promise<AdmitOutcome
   const isDone = ({ members, change }: Ring) =>
     members.some((one) => one.id === member.id && (mayHaveMoved || addresses.of(one) === member.address)) &&
     (change === null || change.joining !== member.id || replaces === null || change.leaving === replaces);
+  const before = await currentRing(self);
+  // A member that repeats its request has passed this check. A difference in the settings is reported first.
+  if (!isDone(before) && differs({ ...before, conflicts }, candidate) === null) {
+    const why = await whyNotReached(self, before, await believedAlive(self), member);
+    if (why !== null) return refusal(NOT_REACHED, why);
+  }
   const isGone = replaces !== null && await isAway(self, replaces);
   // If this node holds data, the cluster is not empty: no need to ask whether other members hold data.
   const { partitions } = await self.replicaStore.ask("weigh", {}, ASK);

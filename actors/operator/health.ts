@@ -153,6 +153,7 @@ export class Health {
       ring: members === ring.members ? ring : { ...ring, members },
       quorum,
       reach: new Map(news.filter((view) => view.node !== node).map((view) => [view.node, reachOf(view)])),
+      notReachedBy: runtime.notReachedBy,
       isStopping,
       asks: candidacy.misplaced !== null
         ? { seeds: [], refusal: candidacy.misplaced }

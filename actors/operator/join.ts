@@ -4,21 +4,54 @@ import type { NodeId } from "../objects/ids.ts";
 import { HASH_NAME, type Ring } from "../ring_manager/ring.ts";
 import { PHASE_MS } from "../ring_manager/vote.ts";
 import { AskError } from "../runtime/messages.ts";
+import { sleep } from "../runtime/periodic.ts";
 import { counted } from "./advice.ts";
 import { CHANGE_MS, currentRing, notEmpty, refusal } from "./moving.ts";
 import { ASK, type Operator, type OperatorOptions } from "./options.ts";
 import type { Refused } from "./problems.ts";
+import { learnAddress } from "./reach.ts";
 import type { ClusterState, JoinOutcome, Planned } from "./operator_protocol.ts";
 
 /** The delay before a node asks again about a join whose outcome is unknown. It doubles up to `AGAIN_MAX_MS`. */
 const AGAIN_MS = 1_000;
 const AGAIN_MAX_MS = 15_000;
 
+/** How often a command checks whether the attempt before it has ended. */
+const TURN_MS = 20;
+
+/**
+ * Joins a cluster on an administrator's command. The node also asks its seeds and other nodes by itself, at any time.
+ * The command waits for the end of such an attempt, and goes before the next one.
+ */
+export async function joinOnCommand(
+  self: Operator,
+  known: string,
+  replaces: NodeId | null,
+  planned: Planned,
+): Promise<JoinOutcome> {
+  const { candidacy, context: { environment: { clock } } } = self;
+  const until = clock.now() + CHANGE_MS;
+  candidacy.waitingCommands++;
+  while ((candidacy.isAsking || candidacy.admitting > 0) && clock.now() < until) await sleep(clock, TURN_MS);
+  candidacy.waitingCommands--;
+  return await attempt(self, known, replaces, planned);
+}
+
+/** Joins a cluster on this node's own initiative. Fails with `busy` if a command or another attempt comes first. */
 export async function join(
   self: Operator,
   known: string,
   replaces: NodeId | null = null,
-  planned: Planned = {},
+): Promise<JoinOutcome> {
+  if (self.candidacy.waitingCommands > 0) return refusal("busy", "a command to join a cluster comes first");
+  return await attempt(self, known, replaces, {});
+}
+
+async function attempt(
+  self: Operator,
+  known: string,
+  replaces: NodeId | null,
+  planned: Planned,
 ): Promise<JoinOutcome> {
   const { options, candidacy } = self;
   if (known === options.member.address) return refusal("bad-address", `${known} is this node itself`);
@@ -49,7 +82,7 @@ async function joinAlone(self: Operator, known: string, replaces: NodeId | null,
     if (inDoubtWith !== null) await settle(self);
     return await alreadyJoined(options, ring, known, replaces);
   }
-  if (inDoubtWith !== null && inDoubtWith !== known && !await isMemberAt(options, known)) {
+  if (inDoubtWith !== null && inDoubtWith !== known && !await endsDoubt(options, known, inDoubtWith)) {
     const message = `this node may have joined the cluster of ${inDoubtWith}; join that one again first`;
     return refusal(IN_DOUBT, message);
   }
@@ -93,9 +126,10 @@ export async function askAgain(self: Operator, waitMs: number): Promise<void> {
   if (candidacy.inDoubtWith !== null) planToAsk(self, Math.min(2 * waitMs, AGAIN_MAX_MS));
 }
 
-async function isMemberAt({ others, node }: OperatorOptions, known: string): Promise<boolean> {
+/** Whether the cluster at `known` lists this node, or the node at `asked`, which has left a join request open. */
+async function endsDoubt({ others, node }: OperatorOptions, known: string, asked: string): Promise<boolean> {
   const answer = await others.ask(known, "clusterState", {}, ASK.timeoutMs);
-  return answer.ok && answer.reply.members.some(({ id }) => id === node);
+  return answer.ok && answer.reply.members.some(({ id, address }) => id === node || address === asked);
 }
 
 /**
@@ -105,7 +139,7 @@ async function isMemberAt({ others, node }: OperatorOptions, known: string): Pro
  */
 export async function rejoin(self: Operator, known: string): Promise<void> {
   const { options, context, candidacy } = self;
-  if (candidacy.isAsking || candidacy.admitting > 0) return;
+  if (candidacy.isAsking || candidacy.admitting > 0 || candidacy.waitingCommands > 0) return;
   candidacy.isAsking = true; // only one attempt at a time
   let state: ClusterState | null;
   let ring: Ring;
@@ -127,6 +161,7 @@ export async function rejoin(self: Operator, known: string): Promise<void> {
     return context.log.warn("this node is a member of another cluster, and moves there", { known, epoch });
   }
   const { code, message: why } = outcome;
+  if (code === "busy") return; // the members connect again, which starts another attempt
   const message =
     `this node refuses writes: it is a member of the cluster at ${known}, but cannot move there: ${why}`;
   refuseWrites(self, { by: known, code, message });
@@ -236,6 +271,7 @@ async function alreadyJoined(
     return refusal("already-member", "this node is a member already; only an empty one can replace a member");
   }
   // The ring may list an outdated address for the member at `known`. Ask that member for its id, to update the entry.
-  await others.identify(known).then((found) => addresses.onIntroduced(found), () => {});
+  const found = await others.identify(known).catch(() => null);
+  if (found !== null) await learnAddress({ others, addresses }, found);
   return { ok: true, epoch, members: addresses.located(members) };
 }

@@ -24,6 +24,7 @@ import type {
   Preview,
   PreviewRequest,
 } from "./operator_protocol.ts";
+import { whyNotReached } from "./reach.ts";
 
 /** How long a node tries to get a membership change agreed, including retries after losing to other proposers. */
 export const CHANGE_MS = 20_000;
@@ -264,7 +265,7 @@ export async function isAway(self: Operator, id: NodeId): Promise<boolean> {
   return !(await believedAlive(self)).has(id);
 }
 
-async function believedAlive(self: Operator): Promise<ReadonlySet<NodeId>> {
+export async function believedAlive(self: Operator): Promise<ReadonlySet<NodeId>> {
   const news = await memberNews(self);
   return new Set(news.filter(({ liveness }) => liveness === "alive").map(({ node }) => node));
 }
@@ -299,6 +300,11 @@ export async function preview(self: Operator, request: PreviewRequest): Promise<
   // For the time estimate, assume that all members have the same bandwidth limit for copying as this node.
   const { bytesPerS } = budget.status();
   const receivers = new Set(planned.moves.map(({ to }) => to)).size;
+  const why = "member" in change ? await whyNotReached(self, ring, await believedAlive(self), member) : null;
+  const obstacles = [
+    ...why === null ? [] : [`impossible now: ${why}`],
+    ...await whyImpossibleNow(self, ring, planned.next),
+  ];
   return {
     ok: true,
     epoch: ring.epoch,
@@ -306,8 +312,8 @@ export async function preview(self: Operator, request: PreviewRequest): Promise<
     moves: planned.moves,
     bytes,
     estimateMs: STEPS_MS + Math.ceil(1000 * bytes / Math.max(1, bytesPerS) / Math.max(1, receivers)),
-    violations: [...planned.violations.map(inWords), ...await whyImpossibleNow(self, ring, planned.next)],
     ...(updates.length > 0 && { updates }),
+    violations: [...planned.violations.map(inWords), ...obstacles],
   };
 }
 

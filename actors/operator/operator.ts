@@ -14,7 +14,7 @@ import { AskError } from "../runtime/messages.ts";
 import { admit } from "./admit.ts";
 import { Backups } from "./backups.ts";
 import { Health, LOOK_MS } from "./health.ts";
-import { askAgain, join, lookAgain, planToAsk, rejoin } from "./join.ts";
+import { askAgain, joinOnCommand, lookAgain, planToAsk, rejoin } from "./join.ts";
 import {
   cancel,
   currentRing,
@@ -28,6 +28,7 @@ import {
 import { ASK, Candidacy, type Operator, type OperatorOptions } from "./options.ts";
 import { Reports } from "./overview.ts";
 import type { OperatorActorProtocol } from "./operator_protocol.ts";
+import { probe } from "./reach.ts";
 import { restoreVotes } from "./restore_votes.ts";
 import { Seeds } from "./seeds.ts";
 import * as views from "./views.ts";
@@ -78,8 +79,8 @@ export function operator(options: OperatorOptions): ActorSpec<OperatorActorProto
         ring: () => views.ringView(self),
         partitions: () => views.partitionsView(self),
         explain: ({ key, timeoutMs }) => views.explain(self, storedKeyOf(key), timeoutMs),
-        join: ({ known, ...planned }) => join(self, known, null, planned),
-        replace: ({ known, old, ...planned }) => join(self, known, old, planned),
+        join: ({ known, ...planned }) => joinOnCommand(self, known, null, planned),
+        replace: ({ known, old, ...planned }) => joinOnCommand(self, known, old, planned),
         leave: (planned) => leave(self, planned),
         forceRemove: ({ id, alive = false, ...planned }) => forceRemove(self, id, alive, planned),
         rebalance: (planned) => rebalance(self, planned),
@@ -104,6 +105,7 @@ export function operator(options: OperatorOptions): ActorSpec<OperatorActorProto
             return { ok: false, code: error.code, message: "the change may have been made", definite: false };
           }),
         summary: cached(clock, views.FRESH_MS, () => views.summary(self, health)),
+        probe: (node) => probe(options.others, node),
         inquire: () => inquire(self),
         contacted: ({ known }) => rejoin(self, known),
         lookAgain: () => lookAgain(self),

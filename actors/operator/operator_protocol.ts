@@ -24,7 +24,8 @@ import type { Explanation } from "./explain_answer.ts";
 import { settingsShape } from "./member_settings.ts";
 import { type Overview, summaryShape } from "./overview.ts";
 import type { Verdict } from "./verdict.ts";
-import { type ProtocolOf, record } from "../runtime/shape.ts";
+import { hostAndPort } from "../runtime/address.ts";
+import { hexId, nullable, type ProtocolOf, record, text } from "../runtime/shape.ts";
 
 /** A member, as this node sees it. */
 export type MemberState = Member & {
@@ -257,6 +258,8 @@ export const OPERATOR_MESSAGES = {
   summary: { body: record({}), reply: summaryShape },
   /** Returns the settings of this node that concern the whole cluster. */
   settings: { body: record({}), reply: settingsShape },
+  /** Connects to a node that wants to join. Returns null if it answers at its address, and otherwise the reason. */
+  probe: { body: record({ id: hexId(16), address: hostAndPort }), reply: nullable(text(4_096)) },
 };
 
 /** All messages to the operator: from people and tools, from other members, and from this node. */

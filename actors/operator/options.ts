@@ -67,7 +67,7 @@ type RuntimeStatus =
   | "actors";
 
 export interface RuntimeFigures
-  extends Pick<Facts, "isStopping" | "isConfirmed" | "isMoved" | "hasLostVote"> {
+  extends Pick<Facts, "isStopping" | "notReachedBy" | "isConfirmed" | "isMoved" | "hasLostVote"> {
   readonly status: Pick<NodeStatus, RuntimeStatus>;
   /**
    * Why the node does not serve normally: `draining` (it is stopping), `moved: …` (its data directory was moved or
@@ -97,6 +97,8 @@ export type LinksProtocol = { describe: [Record<never, never>, readonly Link[]] 
 /** The state of this node's attempts to join another cluster. During an attempt, no node can join this one. */
 export class Candidacy {
   isAsking = false;
+  /** How many commands of administrators wait for an attempt to end. Meanwhile the node begins no attempt itself. */
+  waitingCommands = 0;
   /** How many join requests of other nodes this node is handling. While any is open, it joins no cluster itself. */
   admitting = 0;
   /** The address to which this node sent a join request whose outcome is still unknown; else null. Saved on disk. */

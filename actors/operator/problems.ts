@@ -35,6 +35,8 @@ export interface Facts {
   readonly ring: Ring;
   readonly quorum: { readonly r: number; readonly w: number; readonly sloppy: boolean };
   readonly reach: ReadonlyMap<NodeId, Reach>;
+  /** The members that refuse this node, because they do not reach it at its new address. */
+  readonly notReachedBy: ReadonlySet<NodeId>;
   readonly isStopping: boolean;
   /** The seeds through which this node tries to join a cluster, and their last refusal; null if it is not joining. */
   readonly asks: { readonly seeds: readonly string[]; readonly refusal: Refused | null } | null;
@@ -96,6 +98,7 @@ export function findProblems(facts: Facts): Finding[] {
   const found = [
     stopping(facts),
     notLetIn(facts),
+    notReached(facts),
     noQuorum(facts),
     requestsFail(facts),
     writesHeldUp(facts),
@@ -163,6 +166,15 @@ function notLetIn({ asks, address, directory }: Facts): Finding | null {
     command: `denamo server -p ${port} --seeds ${seed} ${flag}`,
   };
   return failing("not-let-in", message, [help]);
+}
+
+function notReached({ ring, address, notReachedBy }: Facts): Finding | null {
+  const refusers = ring.members.filter(({ id }) => notReachedBy.has(id)).map((member) => member.address);
+  if (refusers.length === 0) return null;
+  const message = `this node's new address ${address} is not reached by ${refusers.join(", ")}: ` +
+    "start the node with a --host and an --advertise at which all members reach it";
+  const help = [run("health", address, `try the address on the machine of ${refusers[0]}`)];
+  return (2 * refusers.length >= ring.members.length ? failing : degraded)("not-reached", message, help);
 }
 
 /** Finds partitions for which requests fail, because too few replicas can serve them. */

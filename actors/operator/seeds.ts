@@ -24,12 +24,17 @@ import { join } from "./join.ts";
 import { currentRing } from "./moving.ts";
 import { AFTER_YOU, ASK, type LinksProtocol, type Operator } from "./options.ts";
 import type { Refused } from "./problems.ts";
+import { learnAddress } from "./reach.ts";
 
 /** The first delay before a node asks its seeds again. It doubles each time, up to `SEEK_MAX_MS`. */
 const SEEK_MIN_MS = 500;
 const SEEK_MAX_MS = 15_000;
 /** Nodes that start together should form a cluster within this time. After it, a failed join is logged as a warning. */
 const START_MS = 10_000;
+
+const NOT_ITSELF =
+  "this node does not reach itself at this address: correct advertise and host; if they are right, " +
+  "list the node in its own seeds as localhost";
 
 export class Seeds {
   /** The last log message about the seeds. The same message is not logged twice in a row. */
@@ -74,12 +79,13 @@ export class Seeds {
 
   /** If a member is unreachable, asks each seed for its id and address: a seed may be that member at a new address. */
   async #findMembers({ clusterId }: Ring): Promise<void> {
-    const { context, options: { seeds, others, addresses } } = this.self;
+    const { context, options } = this.self;
+    const { seeds, others } = options;
     const links = await context.ref<LinksProtocol>("peers").ask("describe", {}, ASK);
     if (links.every(({ connected }) => connected)) return;
     await Promise.all(seeds.map(async (seed) => {
       const found = await others.identify(seed).catch(() => null);
-      if (found?.clusterId === clusterId) addresses.onIntroduced(found);
+      if (found?.clusterId === clusterId) await learnAddress(options, found);
     }));
   }
 
@@ -110,7 +116,8 @@ export class Seeds {
     const answers = await Promise.all(seeds.map((seed) => others.identify(seed).catch(errorMessage)));
     const isSelf = (index: number) => {
       const answer = answers[index]!;
-      return seeds[index] === member.address || typeof answer !== "string" && answer.node === node;
+      // Equal texts prove nothing: the configuration may be a copy of that seed's. So may the data directory.
+      return typeof answer !== "string" && answer.node === node && answer.address === member.address;
     };
     const isFirst = isSelf(0);
     candidacy.hasGivenWay = false;
@@ -121,10 +128,11 @@ export class Seeds {
       const answer = answers[index]!;
       if (isSelf(index)) continue;
       if (typeof answer === "string") {
-        objections.push({ by: seed, code: "unreachable", message: answer });
+        const message = seed === member.address ? `${NOT_ITSELF} (${answer})` : answer;
+        objections.push({ by: seed, code: "unreachable", message });
         continue;
       }
-      if (holdsData && !await this.#isCluster(seed)) continue;
+      if (holdsData && answer.node !== node && !await this.#isCluster(seed)) continue;
       const outcome = await join(this.self, seed);
       if (outcome.ok) {
         context.log.info("joined the cluster of a seed", { known: seed, epoch: outcome.epoch });

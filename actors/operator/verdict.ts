@@ -10,6 +10,7 @@ export type Help = { readonly purpose: string; readonly command: string };
 export type ProblemCode =
   | "stopping"
   | "not-let-in"
+  | "not-reached"
   | "no-quorum"
   | "requests-fail"
   | "writes-held-up"

@@ -31,7 +31,12 @@ export function formatAddress({ host, port }: Endpoint): string {
 
 /** Whether a host is a loopback address, which only this machine can reach. */
 export function isLoopback(host: string): boolean {
-  return host === "localhost" || host === "::1" || /^127(\.\d{1,3}){3}$/.test(host);
+  return /^(localhost|[0:]*:0*1|(::ffff:)?127(\.\d{1,3}){3})$/i.test(host);
+}
+
+/** Whether a host stands for every address of a machine, like `0.0.0.0` and `::`. Others cannot connect to it. */
+export function isWildcard(host: string): boolean {
+  return /^(\*|(::ffff:)?[0:.]+)$/i.test(host);
 }
 
 /** Validates that a field of a message is a `host:port` address. */

@@ -1,5 +1,6 @@
 import { zoneAndWeight } from "../../actors/operator/member_settings.ts";
 import type { MovesView, Preview, PreviewRequest } from "../../actors/operator/operator_protocol.ts";
+import { LIMITS } from "../../actors/runtime/limits.ts";
 import { answer, command, type Context, show, WHERE } from "../command.ts";
 import { required, toggled } from "../flags.ts";
 import * as kind from "../kinds.ts";
@@ -14,6 +15,8 @@ const CHANGE = {
 };
 
 const POLL_MS = 300;
+/** A node may first wait for its own attempt to join, and then for the members' vote. */
+const JOIN = { timeoutMs: LIMITS.deadlineMs };
 
 /** Find a member by its address, by its id, or by the beginning of its id. Returns the id. */
 async function memberOf(client: NodeClient, name: string): Promise<string> {
@@ -114,7 +117,7 @@ export const joinCluster = command({
     const known = flags["known-cluster-node"];
     await using client = await connectTo(flags, context);
     if (flags.plan) return await showPlan(client, context, { kind: "join", known });
-    const { epoch, members } = accepted(await client.admin("join", { known }), JOIN_ADVICE);
+    const { epoch, members } = accepted(await client.admin("join", { known }, JOIN), JOIN_ADVICE);
     if (context.terminal.watched) {
       context.terminal.err(`joined at ring epoch ${epoch}, ${members.length} members\n`);
     }
@@ -157,7 +160,7 @@ export const replace = command({
     const id = await memberOf(member, name!);
     await using client = await connectTo(flags, context);
     if (flags.plan) return await showPlan(client, context, { kind: "replace", id, known });
-    const outcome = await client.admin("replace", { known, old: id });
+    const outcome = await client.admin("replace", { known, old: id }, JOIN);
     // Check whether the error names the member to replace. `address-taken` does if that member has this node's address.
     const isNamed = !outcome.ok && outcome.message.includes(id);
     const { epoch } = accepted(outcome, {

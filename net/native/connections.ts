@@ -208,6 +208,8 @@ export class Connections {
       const verdict = this.#answerTo(hello, channel.user as User | undefined);
       if ("code" in verdict) return await this.#refuse(channel, hello, verdict);
       const { facts } = hello;
+      const refused = facts && await this.options.checkAddress?.(facts);
+      if (refused) return await this.#refuse(channel, hello, refused);
       if (facts) await this.options.onIntroduced?.(facts);
       // Leave out `pastBootIds` for clients: only peers need the ids of this node's earlier processes.
       const own = this.options.facts;

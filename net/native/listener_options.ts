@@ -8,6 +8,7 @@ import type { RequestFigures } from "../request_figures.ts";
 import type { PortProtocol } from "../../actors/coordinator/coordinator_protocol.ts";
 import type { ControlCodec } from "../wire/control_codec.ts";
 import type { About, Facts, NodeFacts } from "../../actors/gossiper/facts.ts";
+import type { Refused } from "../wire/messages/handshake_messages.ts";
 import { ListeningEnd, type SendTimes } from "../wire/sent_at.ts";
 
 export interface ListenerStatus {
@@ -45,6 +46,8 @@ export interface ListenerOptions {
   readonly send: (envelope: Envelope) => boolean;
   /** Called at every start of the actor, with the endpoint on which it listens. */
   readonly onListening?: (endpoint: Endpoint) => void;
+  /** Checks the address of a peer. Resolves to a refusal if the address is new, and does not lead to the peer. */
+  readonly checkAddress?: (peer: Facts) => Promise<Refused | null>;
   /** Called before a new peer is accepted. Saves the peer's address, and how often its process was started. */
   readonly onIntroduced?: (peer: Facts) => Promise<void>;
   /** Returns false if a user was changed or removed after logging in. */

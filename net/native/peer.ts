@@ -10,7 +10,7 @@ import { Channel, reasonOf } from "../wire/channel.ts";
 import type { EnvelopeCodec } from "../wire/wire_codec.ts";
 import { connectTo, greet, HandshakeRefused } from "../wire/greet.ts";
 import { validatePeer } from "../wire/handshake.ts";
-import { PING, PONG } from "../wire/messages/handshake_messages.ts";
+import { PING, PONG, type Refused } from "../wire/messages/handshake_messages.ts";
 import { readMessage } from "../wire/messages/message.ts";
 
 export interface PeerStatus {
@@ -25,6 +25,8 @@ export type PeerEvent = "connected" | "lost" | "refused";
 /** This node's identity and settings for handshakes, and callbacks for handshakes and connection events. */
 export interface PeerOptions {
   readonly facts: NodeFacts;
+  /** Checks the address of a peer. Resolves to a refusal if the address is new, and does not lead to the peer. */
+  readonly checkAddress?: (peer: Facts) => Promise<Refused | null>;
   /** Called with a peer's description of itself from the handshake, even if the peer is not the expected member. */
   readonly onIntroduced?: (facts: Facts) => void;
   /**
@@ -188,6 +190,10 @@ export class Peer {
     const { facts } = this.options;
     const theirs = await greet(channel, facts);
     const refused = validatePeer(theirs, facts);
+    const isElsewhere = !refused && theirs.address !== this.address;
+    const unreached = isElsewhere && await this.options.checkAddress?.(theirs);
+    // This is no `HandshakeRefused`: its code would mean that the member does not reach this node.
+    if (unreached) throw new NetworkError("failed", unreached.message);
     if (!refused) this.options.onIntroduced?.(theirs);
     if (theirs.nodeId !== this.node) {
       throw new HandshakeRefused("wrong-node", `${theirs.nodeId} answers there`);

@@ -7,7 +7,7 @@ import { assert, assertEquals, assertMatch } from "../../actors/runtime/testing/
 import { crc32c } from "../../actors/runtime/crc32c.ts";
 import { Client } from "../../mod.ts";
 import { PROTOCOL_VERSION } from "../../actors/runtime/protocol_version.ts";
-import { denamo, denoRun, type Ended, Scratch, Server, Trio, until, VARIABLES } from "./harness.ts";
+import { denamo, denoRun, type Ended, Scratch, Server, Trio, VARIABLES } from "./harness.ts";
 import { Workload } from "./workload.ts";
 
 /** Check that a start was refused: exit code 1, nothing on standard output, and a last line that matches `last`. */
@@ -177,30 +177,16 @@ Deno.test("FAULTS 52: if a running node's data directory is copied and started, 
   await using copy = new Server([
     ...["--port", "0", "--storage-path", copies[1]!, "--advertise", trio.address(2)],
   ]);
-  // One of the two processes ends, and the other one keeps the id.
-  const original = trio.servers[2]!;
-  const fenced = await Promise.race([copy, original].map(async (process) => {
-    assertEquals(await process.ended, 1, process.err.join("\n"));
-    return process;
-  }));
+  assertEquals(await copy.ended, 1, copy.err.join("\n"));
   assertMatch(
-    fenced.err.at(-1)!,
-    /^denamo server: the node has stopped: another process uses the id [0-9a-f]{32}/,
+    copy.err.at(-1)!,
+    new RegExp(`^denamo server: advertise: another node answers at ${trio.address(2)}`),
   );
-  const other = fenced === copy ? original : copy;
-  assert(other.alive, "only one of them ends");
-  // The cluster still serves, whichever of the two processes has ended.
+  assert(trio.servers[2]!.alive, "the original goes on");
   const after = workload.failures.length;
   await workload.progress(100);
   await workload.stop();
-  await until(
-    "an alarm in a log",
-    () =>
-      [copy, ...trio.servers].flatMap(({ err }) => err).some((line) =>
-        /two processes|another process/.test(line)
-      ),
-  );
-  assertEquals(workload.failures.slice(after).filter(({ message }) => !/connect/.test(message)), []);
+  assertEquals(workload.failures.slice(after), []);
 });
 
 Deno.test("FAULTS 53: a node with another N, partition count or cluster name cannot join", async () => {

@@ -6,6 +6,8 @@ import type { Simulation } from "../../actors/simulated/simulation.ts";
 import type { Client } from "../../net/client/client.ts";
 import { DenamoError } from "../../net/client/errors.ts";
 import { Cluster, type ClusterOptions } from "../../net/cluster/cluster.ts";
+import { Node } from "../../net/node.ts";
+import type { Member } from "../../actors/ring_manager/ring.ts";
 import type { Cores } from "./small_nodes.ts";
 
 /** A simulated cluster, and tools to control it. */
@@ -99,4 +101,12 @@ export async function startAlone({ cluster, world }: Stage, index: number): Prom
   const others = [0, 1, 2].filter((other) => other !== index).map(machine);
   world.network.partition([machine(index)], others);
   await cluster.start(index);
+}
+
+/** Starts an empty node that joins no cluster by itself, and returns it as a member for the request `admit`. */
+export async function startOutsider({ world }: Pick<Stage, "world">): Promise<Member> {
+  const storage = { engine: "memory", path: "data", reserveBytes: 0 } as const;
+  const options = { logLevel: "silent", partitions: 16, port: 4001, storage } as const;
+  const { id, address } = await Node.start(options, world.environment("outsider"));
+  return { id, address, zone: "default", weight: 1 };
 }

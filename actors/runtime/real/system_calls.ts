@@ -69,14 +69,15 @@ export function asNetworkError(call: SocketCall, error: unknown): NetworkError {
   return new NetworkError(socketErrorCode(call, error), error.message);
 }
 
+/** The reason in the error of a connection whose other side has shown a certificate of another cluster. */
+export const OTHER_SECRET = "the other side does not know this cluster's secret";
+
 /** Convert an error of a TLS handshake to a {@link NetworkError} that says what may be wrong. */
 export function handshakeError(error: unknown): NetworkError {
   if (error instanceof NetworkError) return error;
   const message = error instanceof Error ? error.message : String(error);
   const isStranger = /certificate/.test(message);
-  const why = isStranger
-    ? "the other side does not know this cluster's secret"
-    : "perhaps the other side has no secret, and does not use TLS";
+  const why = isStranger ? OTHER_SECRET : "perhaps the other side has no secret, and does not use TLS";
   return new NetworkError("failed", `${why} (${message})`);
 }
 

@@ -37,6 +37,7 @@ export const REFUSAL_CODES = [
   "forgotten-life",
   "itself",
   "stranger",
+  "not-reached",
 ] as const;
 
 /** The refusal of a handshake. */

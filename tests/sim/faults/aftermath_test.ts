@@ -7,12 +7,12 @@ import { onPrepare } from "../../../actors/ring_manager/commit.ts";
 import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
 import type { Candidate } from "../../../actors/operator/operator_protocol.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { machine, onStage } from "../stage.ts";
+import { machine, onStage, type Stage, startOutsider } from "../stage.ts";
 
-/** A candidate for joining the cluster. No such node exists. */
-async function stranger(client: Client): Promise<Candidate> {
+/** A candidate for joining the cluster. The node answers at its address, but does not ask to join. */
+async function stranger(client: Client, world: Stage["world"]): Promise<Candidate> {
   const { cluster } = await client.admin("clusterState", {});
-  const member = { id: "a".repeat(32), address: "gone.invalid:4001", zone: "default", weight: 1 };
+  const member = await startOutsider({ world });
   return {
     member,
     cluster,
@@ -62,9 +62,9 @@ Deno.test("FAULTS 55: if a node dies while it proposes a new ring, the members s
       },
     },
   };
-  return onStage({ nodes: 3, cores }, async ({ cluster, sleep, until }) => {
+  return onStage({ nodes: 3, cores }, async ({ cluster, world, sleep, until }) => {
     const client = await cluster.connect({ to: [0] });
-    const candidate = await stranger(client);
+    const candidate = await stranger(client, world);
     const died = Promise.withResolvers<void>();
     onAllFenced = () =>
       queueMicrotask(() => {
@@ -85,7 +85,7 @@ Deno.test("FAULTS 55: if a node dies while it proposes a new ring, the members s
 Deno.test("FAULTS 36: joins fail while a member's disk is full, and repeated attempts crash no actor", () =>
   onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
     const client = await cluster.connect({ to: [0] });
-    const candidate = await stranger(client);
+    const candidate = await stranger(client, world);
     const full = await cluster.connect({ to: [2] });
     world.disk(machine(2)).faults.capacityBytes = 0;
     for (let n = 0; n < 12; n++) {

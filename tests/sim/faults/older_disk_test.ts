@@ -3,7 +3,7 @@
 import { onPrepare } from "../../../actors/ring_manager/commit.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../actors/runtime/testing/assert.ts";
 import type { DiskSnapshot } from "../../../actors/simulated/disk.ts";
-import { answerOf, machine, onStage, type Stage, startAlone, statusOf } from "../stage.ts";
+import { answerOf, machine, onStage, type Stage, startAlone, startOutsider, statusOf } from "../stage.ts";
 
 /** Copy the disk of node 2, and start the node again. So the copy is older than the disk. */
 async function withBackup({ cluster, world }: Stage): Promise<DiskSnapshot> {
@@ -215,7 +215,7 @@ Deno.test("FAULTS 50: after a disk rollback, a node does not vote on ring change
     await sleep(5_000);
     const client = await cluster.connect({ to: [0] });
     const { cluster: name } = await client.admin("clusterState", {});
-    const member = { id: "a".repeat(32), address: "gone.invalid:4001", zone: "default", weight: 1 };
+    const member = await startOutsider(stage);
     asked.length = 0;
     const outcome = await client.admin("admit", {
       ...{

@@ -152,7 +152,7 @@ Deno.test("FAULTS 55: if the member that admits a node dies during the vote, wri
     await sleep(2_000); // by then all nodes are connected
     for (const other of [1, 2]) world.network.cut(machine(other), machine(0));
     const joining = join(client, proposer).catch((error: Error) => error);
-    await sleep(500); // the other members have promised, and refuse writes
+    await sleep(3_500); // the member has waited for their probes; now the others have promised, and refuse writes
     cluster.kill(0);
     const began = world.now();
     const member = await cluster.connect({ to: [1] });
@@ -204,7 +204,7 @@ Deno.test("while the ring changes many times under load, no request fails, and e
   }));
 
 Deno.test("if a write to a node races with its join, the node and the cluster agree on whether the join succeeded", async () => {
-  for (let delayMs = 0; delayMs < 6; delayMs += 0.4) {
+  for (let delayMs = 0; delayMs < 10; delayMs += 0.4) {
     await onStage({ nodes: 2 }, async (stage) => {
       const { cluster, sleep, until } = stage;
       const { node, client } = await loner(stage, 4001);
@@ -231,7 +231,7 @@ Deno.test("if a write to a node races with its join, the node and the cluster ag
 });
 
 Deno.test("a node that loses power while it joins can join after its restart", async () => {
-  for (let delayMs = 0; delayMs < 6; delayMs += 0.4) {
+  for (let delayMs = 0; delayMs < 10; delayMs += 0.4) {
     await onStage({ nodes: 2 }, async (stage) => {
       const { cluster, world, sleep, until } = stage;
       const { client } = await loner(stage, 4001);
@@ -254,7 +254,7 @@ Deno.test("a node that loses power while it joins can join after its restart", a
 
 Deno.test("a node that crashed while joining later learns that its join succeeded (seed 985002168)", async () => {
   let inDoubt = 0;
-  for (let delayMs = 0; delayMs < 6; delayMs += 0.4) {
+  for (let delayMs = 0; delayMs < 10; delayMs += 0.4) {
     await onStage({ nodes: 3 }, async (stage) => {
       const { cluster, world, sleep, until } = stage;
       const { client } = await loner(stage, 4001);
@@ -276,7 +276,7 @@ Deno.test("a node that crashed while joining later learns that its join succeede
 });
 
 Deno.test("if a node's ring manager crashes during the vote on a join, the node accepts writes again afterwards", async () => {
-  for (let delayMs = 0; delayMs < 4.5; delayMs += 0.3) {
+  for (let delayMs = 0; delayMs < 8; delayMs += 0.3) {
     await onStage({ nodes: 3 }, async (stage) => {
       const { cluster, sleep, until } = stage;
       const { client } = await loner(stage, 4001);
@@ -376,6 +376,8 @@ Deno.test("FAULTS 52: if two running nodes have the same id, one of them ends, a
       String(refused),
       /is a copy of the directory of the member at node3\.invalid:3003, which is running/,
     );
+    // The twin starts only while it cannot reach the original. It reaches the other members.
+    world.network.partition(["twin"], [machine(2)]);
     const twin = await Node.start(
       { ...BASE, storage: { ...BASE.storage, engine: "memory" }, port: 4002, advertise: original.address },
       world.environment("twin"),
