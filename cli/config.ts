@@ -99,6 +99,11 @@ export const FIELDS = {
     "127.0.0.1",
     "Address to listen on for HTTP; everybody who can reach it can read the metrics",
   ),
+  "http.url": unset(
+    kind.name("URL"),
+    "none",
+    "Address at which browsers reach the HTTP port through a proxy",
+  ),
   "http.certificate": unset(kind.name("FILE"), "none", "Certificate for HTTPS (PEM)"),
   "http.key": unset(kind.name("FILE"), "none", "Its private key (PEM)"),
   "http.authority": unset(

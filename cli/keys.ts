@@ -73,6 +73,7 @@ export function nodeKeysFrom(terminal: Terminal, config: Config): NodeKeys {
   const http = given({
     port,
     host: config["http.host"],
+    url: config["http.url"],
     certificate: certificate && terminal.readFile(certificate),
     key: key && terminal.readSecret(key),
     authority: authority && terminal.readFile(authority),

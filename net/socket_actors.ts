@@ -159,7 +159,9 @@ function otherPorts(
   const sealKeys = () => secureNetworkOf(env)?.sealKeys ?? [];
   const common = { version: VERSION, address, access, figures, sealKeys };
   const ports: AnyActorSpec[] = [];
-  if (httpPort !== null) ports.push(http({ ...common, port: httpPort }));
+  if (httpPort !== null) {
+    ports.push(http({ ...common, port: httpPort, whyNotReady: () => state.whyNotReady() }));
+  }
   if (resp !== undefined) {
     ports.push(redisPort({
       ...common,

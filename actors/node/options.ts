@@ -84,6 +84,11 @@ export interface HttpOptions {
   readonly port: number;
   /** The address to listen on. Default `127.0.0.1`. */
   readonly host?: string;
+  /**
+   * The address at which browsers reach this port through a proxy, such as `https://example.com/denamo/`. The port
+   * accepts this host name, this origin and this path in addition to its own. Default none.
+   */
+  readonly url?: string;
   /** The certificate of the port, as the text of a PEM file. With a certificate and a key, the port speaks HTTPS. */
   readonly certificate?: string;
   /** The private key of the certificate, as the text of a PEM file. */

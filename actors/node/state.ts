@@ -29,6 +29,8 @@ import type { Settings } from "./options.ts";
  * be wrong: after a power failure, the member may still see the connection of this node's previous process.
  */
 const DUPLICATE_MS = 3 * LIMITS.pingMs;
+/** A new process waits at most this long for the other members before it is ready. Gossip then knows who is down. */
+const STARTING_MS = 15_000;
 /** The status text that the node shows while its data directory may be an older copy; see `actors/node/trust.ts`. */
 const MOVED = "moved: reads do not count this node until it has connected to every member";
 
@@ -181,6 +183,16 @@ export class NodeState {
       refusing: this.refusing() ?? cutOff,
       members: this.ring.members.map((one) => ({ address: this.addresses.of(one), zone: one.zone })),
     };
+  }
+
+  /**
+   * Returns why a load balancer should prefer other nodes; null if this node is as good as any other. Problems of the
+   * whole cluster do not count: all nodes would report them, and the load balancer would then send no request at all.
+   */
+  whyNotReady(): string | null {
+    if (this.condition !== null) return "this node is stopping";
+    const isStarting = this.wallMs() === null && this.environment.clock.now() - this.#startedAt < STARTING_MS;
+    return this.about().refusing ?? (isStarting ? "this node is starting" : null);
   }
 
   /** Returns the figures for the node's status report that concern the whole process, and not a single actor. */

@@ -8,6 +8,9 @@
  *   sites, except links to the dashboard. The headers `Origin` and `Sec-Fetch-Site` show where a request comes from.
  * - A page of `evil.example` makes this name stand for 127.0.0.1 ("DNS rebinding"). Then the browser takes the node for
  *   a part of `evil.example`, and lets the page read everything. So the `Host` header must name this node.
+ *
+ * Behind a proxy, the page's origin is the proxy's, and the `Host` header may be either. The setting `http.url` names
+ * the proxy. Headers such as `X-Forwarded-Host` grant nothing, because a page that rebinds its name can forge them.
  */
 
 import type { Access } from "../../actors/access/access.ts";
@@ -15,12 +18,15 @@ import type { User } from "../../actors/access/users.ts";
 import { decodeUtf8Strict } from "../../actors/runtime/bytes.ts";
 import type { Log } from "../../actors/runtime/environment.ts";
 import { type HttpRequest, refusal } from "./http_message.ts";
+import { isForwarded } from "./proxy.ts";
 
 export interface Admission {
   /** Whether the cluster is configured with a secret. If it is, every client has to log in. */
   readonly hasSecret: boolean;
   /** The host names that are accepted in the `Host` header, in addition to IP addresses and `localhost`. */
   readonly names: readonly string[];
+  /** The origin of the setting `http.url`, such as `https://example.com`; null if it is not set. */
+  readonly publicOrigin: string | null;
   readonly access: Pick<Access, "logIn" | "isCurrent">;
   readonly log: Log;
 }
@@ -36,17 +42,21 @@ export function admit(request: HttpRequest, admission: Admission): User | null {
   // Check the `Host` header against DNS rebinding. HTTPS needs no check: the browser verifies the certificate's name.
   if (!isEncrypted && !isOwnName(host, admission.names)) {
     const problem = host === "" ? "there is no Host header" : `${host} is not a name of this node`;
-    throw refusal("forbidden", `${problem}; use the node's address, or localhost`);
+    throw refusal(
+      "forbidden",
+      `${problem}; use the node's address or localhost, or name the proxy in http.url`,
+    );
   }
   const isChange = method !== "GET" && method !== "HEAD";
-  if (isChange && origin !== undefined && URL.parse(origin)?.host !== host.toLowerCase()) {
-    throw refusal("forbidden", `a page of ${origin} may not change anything here`);
+  if (isChange && origin !== undefined && !isOwnPage(origin, host, site, admission)) {
+    const help = "if that is a proxy for this node, name it in http.url";
+    throw refusal("forbidden", `a page of ${origin} may not change anything here; ${help}`);
   }
   if (site !== "none" && site !== "same-origin" && request.target !== "/") {
     throw refusal("forbidden", "a page of another site may only link to the dashboard");
   }
   if (!admission.hasSecret) {
-    if (isLocal) return null;
+    if (isLocal && !isForwarded(request)) return null;
     throw refusal("forbidden", "other machines need a user, and only a cluster with a secret has users");
   }
   const login = readBasic(authorization);
@@ -58,6 +68,15 @@ export function admit(request: HttpRequest, admission: Admission): User | null {
   }
   const challenge = { "www-authenticate": 'Basic realm="denamo", charset="UTF-8"' };
   throw refusal("login-needed", "log in as a user; denamo user add makes one", challenge);
+}
+
+/** Whether a page of `origin` came from this node, directly or through a proxy. `site` is `Sec-Fetch-Site`. */
+function isOwnPage(origin: string, host: string, site: string, { names, publicOrigin }: Admission): boolean {
+  const page = URL.parse(origin);
+  if (page === null) return false;
+  if (page.host === host.toLowerCase() || page.origin === publicOrigin) return true;
+  // A proxy has replaced the `Host` header. The browser's word counts if the page's name cannot have been rebound.
+  return site === "same-origin" && (page.protocol === "https:" || isOwnName(page.host, names));
 }
 
 function isOwnName(host: string, names: readonly string[]): boolean {

@@ -94,6 +94,47 @@ Deno.test("a web page from another site can neither read nor change a node's dat
   assertEquals(await fetched("cross-site", "/"), 200);
 });
 
+Deno.test("behind a proxy that replaces the Host header, the dashboard may change things, and other pages may not", async () => {
+  const named = sender(WHO, { names: ["db.example"], publicOrigin: "http://db.example:8080" });
+  const put = async (node: typeof open, origin: string, more = {}) =>
+    (await node("PUT", "/who", { headers: { host: "127.0.0.1:9001", origin, ...more } })).status;
+  const same = { "sec-fetch-site": "same-origin" };
+  assertEquals([await put(open, "https://db.example", same), await put(open, "http://localhost:81", same)], [
+    200,
+    200,
+  ]);
+  assertEquals(await put(named, "http://db.example:8080"), 200);
+  assertEquals(await put(named, "http://db.example:8080", { host: "db.example" }), 200);
+  const forged = { "x-forwarded-host": "evil.example", "x-forwarded-proto": "http" };
+  for (const node of [open, named]) {
+    assertEquals(await put(node, "http://db.example:81"), 403);
+    assertEquals(await put(node, "https://evil.example", { "sec-fetch-site": "cross-site" }), 403);
+    assertEquals(await put(node, "https://evil.example"), 403);
+    assertEquals(await put(node, "http://evil.example", { ...same, ...forged }), 403);
+    assertEquals(await put(node, "http://evil.example", { host: "evil.example" }), 403);
+  }
+});
+
+Deno.test("without a secret, a proxy on the node's machine does not let other machines in", async () => {
+  for (
+    const [name, far, near] of [
+      ["x-forwarded-for", "127.0.0.1, 203.0.113.9", "127.0.0.1, ::1"],
+      ["x-real-ip", "203.0.113.9", "::ffff:127.0.0.1"],
+      ["forwarded", "proto=https;For=203.0.113.9", 'for="[::1]:4711";proto=https'],
+    ] as const
+  ) {
+    assertMatch(
+      await refused(open("GET", "/who", { headers: { [name]: far } })),
+      /^403 other machines need a user/,
+    );
+    assertEquals((await open("GET", "/who", { headers: { [name]: near } })).status, 200);
+    assertEquals(
+      (await closed("GET", "/who", { headers: { [name]: far, ...basic("ann:pass:word") } })).status,
+      200,
+    );
+  }
+});
+
 Deno.test("if a user is changed or removed, no more events are sent to this user", async () => {
   let isCurrent = true;
   let send: SendText = () => {};

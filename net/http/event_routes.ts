@@ -22,7 +22,12 @@ const STREAM = {
 
 /** Make a response of server-sent events. `begin` starts sending, and returns a function that stops sending. */
 export function eventStream(begin: (send: SendText) => () => void): HttpAnswer {
-  const headers = { "content-type": "text/event-stream", "cache-control": "no-store" };
+  // A proxy that buffers or compresses the stream holds events back. These headers forbid both.
+  const headers = {
+    "content-type": "text/event-stream",
+    "cache-control": "no-store, no-transform",
+    "x-accel-buffering": "no",
+  };
   return { status: 200, headers, begin };
 }
 

@@ -41,19 +41,23 @@ export interface HttpActorOptions {
   readonly address: string;
   readonly access: Pick<Access, "logIn" | "isCurrent">;
   readonly figures: RequestFigures;
+  /** Returns why a load balancer should prefer other nodes; null if there is no reason. */
+  readonly whyNotReady: () => string | null;
   /** Returns the keys that sign the contexts for clients (`context_seal.ts`). Empty if the cluster has no secret. */
   readonly sealKeys: () => readonly Uint8Array[];
 }
 
 const TICK_MS = 1_000;
-/** For this long, `/readyz` and `/metrics` repeat their last answer, because some tools ask very often. */
+/** For this long, `/metrics` repeats its last answer, because some tools ask very often. */
 const RECENT_MS = 2_500;
 const ASK = { timeoutMs: 2_000 };
 
 export function http(options: HttpActorOptions): ActorSpec<HttpProtocol> {
-  const { port, access, address, version, figures, sealKeys } = options;
+  const { port, access, address, version, figures, sealKeys, whyNotReady } = options;
   const { host, authority } = port.options;
-  const names = [host, parseAddress(address)?.host].flatMap((name) => name?.toLowerCase() ?? []);
+  const names = [host, parseAddress(address)?.host, port.publicUrl?.hostname].flatMap((name) =>
+    name?.toLowerCase() ?? []
+  );
   return {
     name: "http",
     reentrant: true,
@@ -65,14 +69,12 @@ export function http(options: HttpActorOptions): ActorSpec<HttpProtocol> {
       context.onStop(stop);
       const operators = new Operators(context, (user) => access.isCurrent(user));
       const slow = new SlowRequests(context);
-      const verdict = () => operator.ask("health", {}, ASK);
-      const recentVerdict = cached(clock, RECENT_MS, verdict);
       const metrics = async () => metricsText(nodeMetrics(await operator.ask("status", {}, ASK)));
       const recentMetrics = cached(clock, RECENT_MS, metrics);
       const watcher = new Watcher(operator);
       const api: readonly Route[] = [
         ...monitoringRoutes({
-          verdict: () => requests.isDraining ? verdict() : recentVerdict(),
+          whyNotReady,
           onlyCertified: authority !== undefined,
           metrics: async () => await recentMetrics() + metricsText(portMetrics(figures, delays)),
         }),
@@ -99,6 +101,7 @@ export function http(options: HttpActorOptions): ActorSpec<HttpProtocol> {
           return sealKeys().length > 0;
         },
         names,
+        publicOrigin: port.publicUrl?.origin ?? null,
         access,
         log: context.log,
       };

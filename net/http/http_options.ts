@@ -2,6 +2,7 @@ import { createPrivateKey, X509Certificate } from "node:crypto";
 import { formatAddress, isLoopback, parseAddress } from "../../actors/runtime/address.ts";
 import type { CertificateStatus } from "../../actors/operator/operator_protocol.ts";
 import type { HttpOptions } from "../../actors/node/options.ts";
+import { readPublicUrl } from "./proxy.ts";
 
 /** Returns the address of the HTTP port if other machines can use it without encryption; otherwise null. */
 export function openHttpOf(http: HttpOptions | undefined): string | null {
@@ -12,7 +13,11 @@ export function openHttpOf(http: HttpOptions | undefined): string | null {
 }
 
 /** Returns the address of the dashboard. `own` is the address at which others reach this node. */
-export function dashboardOf({ host = "127.0.0.1", port, certificate }: HttpOptions, own: string): string {
+export function dashboardOf(
+  { host = "127.0.0.1", port, certificate, url }: HttpOptions,
+  own: string,
+): string {
+  if (url !== undefined) return readPublicUrl(url).href;
   const isEverywhere = host === "0.0.0.0" || host === "::";
   const name = isEverywhere ? parseAddress(own)?.host ?? host : host;
   return `${certificate === undefined ? "http" : "https"}://${formatAddress({ host: name, port })}/`;

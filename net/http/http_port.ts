@@ -21,6 +21,7 @@ import type { CertificateStatus } from "../../actors/operator/operator_protocol.
 import { certificatesOf, secureOptions, validate } from "./http_options.ts";
 import type { HttpOptions } from "../../actors/node/options.ts";
 import { failed, type HttpAnswer, HttpError, type HttpRequest, NO_MEMORY } from "./http_message.ts";
+import { readPublicUrl, withoutRoot } from "./proxy.ts";
 import { ALIVE, ALIVE_PATH } from "./monitoring_routes.ts";
 
 type Socket = IncomingMessage["socket"];
@@ -29,8 +30,11 @@ export type Answerer = (request: HttpRequest) => HttpAnswer | Promise<HttpAnswer
 
 /** The time limits for the headers (and a TLS handshake), and for a whole request. */
 const REQUEST_LIMITS = { headersMs: 10_000, requestMs: 60_000 };
-/** A keep-alive connection is closed if no new request begins within this time after the last answer. */
-const IDLE_MS = 60_000;
+/**
+ * A keep-alive connection is closed if no new request begins within this time after the last answer. Proxies usually
+ * close theirs after 60 s. If the node closed first, a proxy could send a request into a connection that is closing.
+ */
+const IDLE_MS = 75_000;
 /** A connection without any traffic is closed after this time, which is longer than any request may take. */
 const SILENT_MS = 90_000;
 /** How often `node:http` looks for requests that take too long. */
@@ -63,6 +67,8 @@ export class HttpPort {
   answer: Answerer = answerWithoutActor;
   /** The certificates that the port uses now. */
   certificates: readonly CertificateStatus[];
+  /** The address at which browsers reach this port through a proxy; null if none is set. */
+  readonly publicUrl: URL | null;
   readonly #server: Server;
   readonly #secure: SecureServer | null;
   /** The open connections. The first one has been unused for the longest time. */
@@ -77,6 +83,7 @@ export class HttpPort {
     { headersMs, requestMs }: typeof REQUEST_LIMITS,
   ) {
     this.certificates = certificatesOf(options);
+    this.publicUrl = options.url === undefined ? null : readPublicUrl(options.url);
     const limits = {
       headersTimeout: headersMs,
       requestTimeout: requestMs,
@@ -220,8 +227,11 @@ export class HttpPort {
   }
 
   async #answerTo(request: HttpRequest): Promise<HttpAnswer> {
+    const root = this.publicUrl?.pathname ?? "/";
+    // The dashboard's links are relative, so its address must end with a slash.
+    if (`${request.target}/` === root) return { status: 308, headers: { location: root } };
     try {
-      const answer = await this.answer(request);
+      const answer = await this.answer({ ...request, target: withoutRoot(request.target, root) });
       const sizeBytes = answer.body?.length ?? 0;
       // If memory is short, send an error instead of a large GET result. The result of a write is always sent.
       if (sizeBytes <= SMALL_BYTES || request.hold(sizeBytes) || request.method !== "GET") return answer;
@@ -285,6 +295,6 @@ async function rest(request: IncomingMessage): Promise<void> {
 
 /** Answers requests while the actor `http` does not run. */
 function answerWithoutActor({ target }: HttpRequest): HttpAnswer {
-  if (target === ALIVE_PATH) return ALIVE;
+  if (target.split("?")[0] === ALIVE_PATH) return ALIVE;
   return failed(definitely("unavailable", "this node is starting or stopping"));
 }

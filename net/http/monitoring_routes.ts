@@ -1,6 +1,5 @@
 /** The routes for monitoring tools. Everyone who can reach the port may use them. */
 
-import type { Verdict } from "../../actors/operator/verdict.ts";
 import { plain } from "./http_message.ts";
 import { METRICS_TYPE } from "./metrics.ts";
 import { type Content, type Route, route } from "./route.ts";
@@ -13,13 +12,15 @@ export const ALIVE_PATH = "/healthz";
 export const ALIVE = plain("the process runs\n");
 
 interface MonitoringOptions {
-  readonly verdict: () => Promise<Verdict>;
+  readonly whyNotReady: () => string | null;
   /** Whether only clients with a certificate may read the metrics. */
   readonly onlyCertified: boolean;
   readonly metrics: () => Promise<string>;
 }
 
-export function monitoringRoutes({ verdict, onlyCertified, metrics }: MonitoringOptions): readonly Route[] {
+export function monitoringRoutes(
+  { whyNotReady, onlyCertified, metrics }: MonitoringOptions,
+): readonly Route[] {
   const needed: Content = { description: "A certificate by `http.authority` is needed.", content: TEXT };
   return [
     route(`GET ${ALIVE_PATH}`, {
@@ -31,16 +32,20 @@ export function monitoringRoutes({ verdict, onlyCertified, metrics }: Monitoring
     }),
     route("GET /readyz", {
       isPublic: true,
-      summary: "Check whether the node serves requests",
-      description: "Never restart a node because this fails: perhaps it only cannot reach the other members.",
+      summary: "Check whether a load balancer should send requests to this node",
+      description:
+        "Never restart a node because this fails: perhaps it only cannot reach the other members. " +
+        "A node stays ready while some keys are unavailable at all nodes; `/v1/health` reports that.",
       answers: {
-        200: { description: "The node serves requests.", content: TEXT },
-        503: { description: "Requests fail.", content: TEXT },
+        200: { description: "The node is as good a choice as any other.", content: TEXT },
+        503: {
+          description: "The node is starting or stopping, has not joined, or is cut off.",
+          content: TEXT,
+        },
       },
-      async answer() {
-        const { severity, problems } = await verdict();
-        const lines = problems.map(({ message }) => `${message}\n`).join("");
-        return plain(`${severity}\n${lines}`, severity === "failing" ? 503 : 200);
+      answer() {
+        const why = whyNotReady();
+        return why === null ? plain("ready\n") : plain(`not ready: ${why}\n`, 503);
       },
     }),
     route("GET /metrics", {

@@ -85,6 +85,11 @@ const ADMIN_ONLY = "Only administrators may see this.";
 type Question = "status" | "health" | "clusterState" | "ring" | "partitions";
 
 export function nodeRoutes(operators: Operators): readonly Route[] {
+  /** Returns the address of the member in the parameter `node`; null stands for this node. */
+  const addressAt = async (call: Call<typeof AT>) => {
+    const { node } = call.query;
+    return node === undefined ? null : (await operators.member(call, node)).address;
+  };
   /** Make a route for a status query. The query goes to the member in the parameter `node`, by default to this node. */
   const asking = (
     kind: Question,
@@ -98,11 +103,7 @@ export function nodeRoutes(operators: Operators): readonly Route[] {
       ...(description !== undefined && { description }),
       query: AT,
       answers: answerOf(schema),
-      async answer(call) {
-        const { node } = call.query;
-        const address = node === undefined ? null : (await operators.member(call, node)).address;
-        return json(await operators.ask(call, kind, {}, address));
-      },
+      answer: async (call) => json(await operators.ask(call, kind, {}, await addressAt(call))),
     });
   return [
     asking(
@@ -138,19 +139,22 @@ export function nodeRoutes(operators: Operators): readonly Route[] {
     route("GET /v1/background", {
       summary: "Show the budget for background work, and its use",
       description: ADMIN_ONLY,
+      query: AT,
       answers: answerOf("Background"),
-      answer: async (call) => json(await operators.ask(call, "background", { set: null })),
+      answer: async (call) =>
+        json(await operators.ask(call, "background", { set: null }, await addressAt(call))),
     }),
     route("PUT /v1/background", {
       summary: "Limit or pause background work",
       description: `The setting ends when the node restarts. ${ADMIN_ONLY}`,
+      query: AT,
       body: { description: "The settings.", content: jsonOf("BackgroundSettings") },
       answers: answerOf("Background"),
       async answer(call) {
         const set = await readJson(call.request);
         if (set === null) throw refusal("bad-request", "expected a record with mostBytesPerS and isPaused");
         // The settings are not validated here, but by the actor `operator`.
-        return json(await operators.ask(call, "background", { set: set as never }));
+        return json(await operators.ask(call, "background", { set: set as never }, await addressAt(call)));
       },
     }),
   ];

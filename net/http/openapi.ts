@@ -213,6 +213,7 @@ export function openApi(routes: readonly Route[], version: string): Schema {
   return {
     openapi: "3.1.0",
     info: { title: "denamo", version, description: ABOUT },
+    servers: [{ url: ".." }], // relative to this document, because a proxy may serve the API below a path
     paths,
     components: { schemas: SCHEMAS, securitySchemes: { user: { type: "http", scheme: "basic" } } },
   };

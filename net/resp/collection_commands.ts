@@ -106,11 +106,13 @@ export function scanning(summary: string, shown: (item: Item) => readonly Reply[
   return {
     arity: -3,
     summary,
-    async run(collection, parameters, { server: { cursors } }) {
+    async run(collection, parameters, { server: { cursors }, user }) {
       const { cursor, pattern, most } = scanIn(parameters, ["match", "count"]);
-      const { items, next } = await collection.page(cursors.placeOf(cursor)?.after ?? null, most);
+      const userName = user?.name ?? null;
+      const place = await cursors.placeOf(cursor, userName);
+      const { items, next } = await collection.page(place?.after ?? null, most);
       if (cursor === 0 && items.length === 0 && next === null) await collection.checkType();
-      const following = next === null ? 0 : cursors.cursorOf({ partition: 0, after: next });
+      const following = next === null ? 0 : cursors.cursorOf({ partition: 0, after: next }, userName);
       const found = items.filter(({ name }) => matches(pattern, name));
       return [bulk(String(following)), found.flatMap(shown)];
     },

@@ -89,8 +89,10 @@ async function removeAll(client: Session, options: Arguments): Promise<Reply> {
 async function scan(client: Session, parameters: Arguments): Promise<Reply> {
   const { cursor, pattern, most, type } = scanIn(parameters, ["match", "count", "type"]);
   const { cursors } = client.server;
-  const { keys, next } = await page(client, pattern, cursors.placeOf(cursor), Math.min(most, MOST_LISTED));
-  const following = next === null ? 0 : cursors.cursorOf(next);
+  const user = client.user?.name ?? null;
+  const place = await cursors.placeOf(cursor, user);
+  const { keys, next } = await page(client, pattern, place, Math.min(most, MOST_LISTED));
+  const following = next === null ? 0 : cursors.cursorOf(next, user);
   const typed = keys.filter(({ itemType }) =>
     type === null || type === (itemType === undefined ? "string" : typeOf(itemType))
   );

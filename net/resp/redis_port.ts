@@ -1,7 +1,7 @@
 /** The actor `redis_port`: accepts the connections of Redis clients. */
 
 import { formatAddress, hostAndPort, parseAddress } from "../../actors/runtime/address.ts";
-import { type ProtocolOf, record } from "../../actors/runtime/shape.ts";
+import { bytes, integer, nullable, type ProtocolOf, record, text } from "../../actors/runtime/shape.ts";
 import type { Access } from "../../actors/access/access.ts";
 import type { NodeId } from "../../actors/objects/ids.ts";
 import type { Ring } from "../../actors/ring_manager/ring.ts";
@@ -24,6 +24,8 @@ import { Session } from "./session.ts";
 const SWEEP_MS = 250;
 /** How long a member may take to answer with the address of its Redis port. Afterwards, it is treated as down. */
 const ANSWER_MS = 300;
+/** How long a member may take to tell the position of a SCAN cursor. Afterwards, the partition is listed again. */
+const RECALL_MS = 1_000;
 /** How long this node caches the addresses of the members' Redis ports. */
 const FRESH_MS = 1_000;
 /** A client that has neither sent nor read anything for this long may be disconnected to make room for another one. */
@@ -32,6 +34,11 @@ const IDLE_MS = 10_000;
 export const REDIS_PORT_MESSAGES = {
   /** Return the address of this Redis port, `host:port`. */
   address: { body: record({}), reply: record({ address: hostAndPort }) },
+  /** Return the key after which a SCAN continues, if this node has made the cursor for this user (`cursors.ts`). */
+  recall: {
+    body: record({ cursor: integer(0, Number.MAX_SAFE_INTEGER), user: nullable(text(LIMITS.nameBytes)) }),
+    reply: record({ after: nullable(bytes(LIMITS.storedKeyBytes)) }),
+  },
 };
 
 export type RedisPortProtocol = PortProtocol & ProtocolOf<typeof REDIS_PORT_MESSAGES> & {
@@ -81,6 +88,7 @@ export function redisPort(options: RedisPortOptions): ActorSpec<RedisPortProtoco
         answer: (answer) => server.requests.coordinator.answer(answer),
         abandoned: () => server.requests.coordinator.abandon(),
         address: () => ({ address: formatAddress(server.own) }),
+        recall: (query) => ({ after: server.cursors.recall(query) }),
         drain() {
           socket.close();
           return { waiting: server.drain() };
@@ -118,7 +126,16 @@ export class Server {
     this.log = log;
     const manner = { isPatient: true, isStrict: true };
     this.requests = new Requests(context, new ContextSeal(options.sealKeys), options.figures, manner);
-    this.cursors = new Cursors(environment.random);
+    this.cursors = new Cursors({
+      node: options.node,
+      random: environment.random,
+      members: () => options.ring().members.map(({ id }) => id),
+      recallAt: (node, query) =>
+        context.ref<RedisPortProtocol>({ node, actor: "redis_port" }).ask("recall", query, {
+          timeoutMs: RECALL_MS,
+        })
+          .then(({ after }) => after, () => null),
+    });
     // If the port listens on all addresses of the machine, tell clients the address of the node instead.
     const isEverywhere = host === "0.0.0.0" || host === "::";
     this.own = { node: options.node, host: isEverywhere ? parseAddress(options.address)!.host : host, port };

@@ -150,6 +150,30 @@ Deno.test("SCAN returns every key of the cluster, whichever nodes are asked", as
   });
 });
 
+Deno.test("SCAN ends and returns each key once if every call reaches another node, and goes on if a node dies", async () => {
+  await simulated(10, async (connect, cluster) => {
+    const clients = await Promise.all([0, 1, 2].map(connect));
+    const all = Array.from({ length: 200 }, (_, i) => `k${i}`).toSorted();
+    await clients[0]!.pipeline(all.map((key) => `SET ${key} x`));
+    const scan = async (choose: (call: number) => RedisClient) => {
+      const found: string[] = [];
+      for (let call = 0, cursor = "0"; call === 0 || cursor !== "0"; call++) {
+        assert(call < 1_000, "SCAN does not end");
+        const [next, keys] = await choose(call).ask(`SCAN ${cursor} COUNT 1`) as [string, string[]];
+        found.push(...keys);
+        cursor = next;
+      }
+      return found.toSorted();
+    };
+    assertEquals(await scan((call) => clients[call % 3]!), all);
+    const found = await scan((call) => {
+      if (call === 100) cluster.kill(2);
+      return clients[call < 100 ? 2 : call % 2]!;
+    });
+    assertEquals([...new Set(found)], all);
+  });
+});
+
 Deno.test("many clients can check at the same time whether keys exist", async () => {
   await simulated(19, async (connect) => {
     const clients = await Promise.all([0, 0, 0, 0].map(connect));

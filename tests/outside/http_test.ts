@@ -59,8 +59,8 @@ Deno.test("HTTP: a node answers health checks, and returns its metrics", async (
   for (let n = 0; n < 3; n++) await client.set(`k${n}`, "v");
   assertEquals((await http.ask("/healthz")).status, 200);
   const ready = await http.ask("/readyz");
-  // A single node cannot keep three copies.
-  assertEquals([ready.status, ready.text.split("\n")[0]], [200, "degraded"]);
+  // A single node cannot keep three copies. It is ready, and tells strangers nothing about its problems.
+  assertEquals([ready.status, ready.text], [200, "ready\n"]);
   const { text } = await http.ask("/metrics");
   assertMatch(text, /^denamo_requests_total\{operation="write",outcome="ok"\} 3$/m);
   assertMatch(text, /^denamo_request_duration_seconds_count 3$/m);
@@ -123,7 +123,7 @@ Deno.test({
     const configuration = new URL("cli/conf/prometheus.yaml", ROOT).pathname;
     const { code, text } = await promtool(["check", "config", configuration]);
     assertEquals(code, 0, text);
-    assertMatch(text, /9 rules found/);
+    assertMatch(text, /13 rules found/);
   },
 });
 

@@ -1,4 +1,4 @@
-/** Talks to the node that has sent this page. */
+/** Talks to the node that has sent this page. Paths are relative, because a proxy may serve it below a path. */
 
 const AGAIN_MS = 2_000;
 /** The connection counts as lost if no overview comes for this long. One is sent every three seconds. */
@@ -10,7 +10,7 @@ const SILENT_MS = 9_000;
  */
 export async function ask(path, options) {
   const headers = { accept: "application/json", ...options?.headers };
-  const response = await fetch(`/v1/${path}`, { ...options, headers }).catch(() => {
+  const response = await fetch(`v1/${path}`, { ...options, headers }).catch(() => {
     throw new Error("the node does not answer");
   });
   const isJson = response.headers.get("content-type")?.startsWith("application/json");
@@ -37,7 +37,7 @@ export function follow(on) {
   const open = () => {
     source?.close();
     if (document.hidden) return;
-    source = new EventSource("/v1/overview");
+    source = new EventSource("v1/overview");
     source.addEventListener("past", ({ data }) => on.past(JSON.parse(data)));
     source.addEventListener("overview", ({ data }) => {
       on.overview(JSON.parse(data));

@@ -50,7 +50,7 @@ function Page() {
   }
   return html`
     <header class="top">
-      <img src="/page/icon.svg" alt="" width="20" /> <strong>denamo</strong> <span>cluster ${overview
+      <img src="page/icon.svg" alt="" width="20" /> <strong>denamo</strong> <span>cluster ${overview
         .cluster}</span>
       <${Connection} overview=${overview} lostMs=${lostMs} />
     </header>

@@ -102,6 +102,7 @@ export function sender(
   const rules: Admission = {
     hasSecret: false,
     names: [],
+    publicOrigin: null,
     access: { logIn: () => null, isCurrent: () => true },
     log: fake().environment.log,
     ...admission,
