@@ -4,6 +4,7 @@ import { LIMITS } from "../runtime/limits.ts";
 import type { SyncPolicy } from "../../storage/engine.ts";
 import { DEFAULT_ENGINE, type EngineName } from "../../storage/engines.ts";
 import { isLoopback, isWildcard, parseAddress } from "../runtime/address.ts";
+import { validateOptions } from "./options_shape.ts";
 
 /** The options of a node. Each of them has a default; see `cli/README.md`. */
 export interface NodeOptions {
@@ -105,6 +106,7 @@ export type Settings = Readonly<ReturnType<typeof settingsOf>>;
 
 /** Fill in the defaults. Throws a `RangeError` if an option is not valid. */
 export function settingsOf(options: NodeOptions) {
+  validateOptions(options);
   const { host = "127.0.0.1", port = 3001, secrets = [], advertise, seeds = [], cluster = "denamo" } =
     options;
   const { zone = "default", weight = 1, partitions = 256, conflicts = "siblings", resp } = options;

@@ -1,0 +1,83 @@
+/** Validates the options of a node. A program in JavaScript, or one that reads them from a file, can pass anything. */
+
+import { ENGINES } from "../../storage/engines.ts";
+import { CONFLICT_POLICIES } from "../objects/conflicts.ts";
+import { LIMITS } from "../runtime/limits.ts";
+import {
+  exact,
+  flag,
+  integer,
+  list,
+  oneOf,
+  optional,
+  real,
+  type Shape,
+  ShapeError,
+} from "../runtime/shape.ts";
+import type { NodeOptions } from "./options.ts";
+
+/** A shape for each option of `T`. So the compiler reports an option that is missing here. */
+type Shapes<T> = Record<keyof NonNullable<T>, Shape<unknown>> & Record<string, Shape<unknown>>;
+
+/** A record with no other fields than `shapes`. Each of them may be absent. */
+function group<T>(shapes: Shapes<T>): Shape<unknown> {
+  return exact(Object.fromEntries(Object.entries(shapes).map(([name, shape]) => [name, optional(shape)])));
+}
+
+/** For an option whose value is checked where it is used, with an error that says more. */
+const checkedLater: Shape<unknown> = (value) => value;
+
+const string: Shape<string> = (value, path) => {
+  if (typeof value === "string") return value;
+  throw new ShapeError(path, "text", value);
+};
+
+const sync: Shape<unknown> = (value, path) =>
+  (typeof value === "string" ? oneOf("always", "never") : exact({ intervalMs: integer(1) }))(value, path);
+
+const replicas = integer(1, LIMITS.replicas);
+const port = integer(0, 65_535);
+
+const OPTIONS = group<NodeOptions>({
+  host: string,
+  secrets: list(string, Infinity),
+  port,
+  advertise: string,
+  cluster: string,
+  seeds: list(string, Infinity),
+  zone: string,
+  weight: real(0, Number.MAX_VALUE),
+  partitions: checkedLater,
+  conflicts: oneOf(...CONFLICT_POLICIES),
+  quorum: group<NodeOptions["quorum"]>({ n: replicas, r: replicas, w: replicas, sloppy: flag }),
+  heartbeat: group<NodeOptions["heartbeat"]>({ fanout: integer(1), interval: integer(1) }),
+  storage: group<NodeOptions["storage"]>({
+    engine: oneOf(...ENGINES),
+    path: string,
+    sync,
+    persist: flag,
+    reserveBytes: integer(0),
+  }),
+  resp: group<NodeOptions["resp"]>({ port, host: string, certificate: string, key: string, plaintext: flag }),
+  http: group<NodeOptions["http"]>({
+    port,
+    host: string,
+    url: string,
+    certificate: string,
+    key: string,
+    authority: string,
+  }),
+  tracing: group<NodeOptions["tracing"]>({ endpoint: string, sample: checkedLater }),
+  logLevel: oneOf("debug", "info", "warn", "error", "silent"),
+  logFormat: oneOf("text", "json"),
+  flags: checkedLater,
+});
+
+/** @throws {RangeError} if an option is unknown, or its value is not of the right kind */
+export function validateOptions(options: NodeOptions): void {
+  try {
+    OPTIONS({ ...options }, "");
+  } catch (error) {
+    throw error instanceof ShapeError ? new RangeError(error.message) : error;
+  }
+}

@@ -1,0 +1,20 @@
+import { assertThrows } from "../runtime/testing/assert.ts";
+import { type NodeOptions, settingsOf } from "./options.ts";
+
+Deno.test("a node refuses an option that is unknown, misplaced or of the wrong kind, and names it", () => {
+  for (
+    const [options, name] of [
+      [{ zones: "a" }, "zones"],
+      [{ secret: "s" }, "secret"],
+      [{ path: "data" }, "path"],
+      [{ quorum: { W: 3 } }, "quorum.W"],
+      [{ quorum: { w: 0 } }, "quorum.w"],
+      [{ quorum: { sloppy: "false" } }, "quorum.sloppy"],
+      [{ conflicts: "lww" }, "conflicts"],
+      [{ seeds: "a:3001" }, "seeds"],
+      [{ storage: { sync: 100 } }, "storage.sync"],
+      [{ storage: { reserve: 0 } }, "storage.reserve"],
+      [{ http: { port: 80, cert: "" } }, "http.cert"],
+    ] as const
+  ) assertThrows(() => settingsOf(options as NodeOptions), RangeError, `${name}: expected`);
+});
