@@ -24,8 +24,11 @@ export type RunningNode = Pick<Node, "endpoint" | "terminated" | "stop" | "renew
 
 export interface Context {
   readonly terminal: Terminal;
-  /** Connect to a node at one of these addresses (`host:port`). If `zone` is given, prefer a member in this zone. */
-  connect(addresses: string | string[], zone?: string): Promise<NodeClient>;
+  /**
+   * Connect to a node at one of these addresses (`host:port`). If `zone` is given, prefer a member in this zone. Give
+   * the `clusterId` with addresses that a node has reported, because nodes of another cluster may answer there.
+   */
+  connect(addresses: string | string[], zone?: string, clusterId?: string): Promise<NodeClient>;
   startNode(options: NodeOptions): Promise<RunningNode>;
   /** The disk, the clock and other parts of this machine, for commands that work on the files of a stopped node. */
   environment(): Promise<Environment>;

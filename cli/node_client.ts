@@ -4,11 +4,13 @@ import type { Client } from "../net/client/client.ts";
 import { formatAddress } from "../actors/runtime/address.ts";
 import type { Context } from "./command.ts";
 
-export type NodeClient = Pick<
-  Client,
-  | ("get" | "put" | "set" | "delete" | "items" | "listed" | "ping" | "admin" | typeof Symbol.asyncDispose)
-  | ("submitGet" | "submitPut")
->;
+export type NodeClient =
+  & Pick<
+    Client,
+    | ("get" | "put" | "set" | "delete" | "items" | "listed" | "ping" | "admin" | typeof Symbol.asyncDispose)
+    | ("submitGet" | "submitPut")
+  >
+  & Partial<Pick<Client, "clusterId">>;
 
 /** The last words of the error message for a node that was not contacted because the credentials are unreadable. */
 export const NOT_ASKED = "was not contacted";

@@ -8,11 +8,14 @@ export async function main(): Promise<void> {
   const terminal = new RealTerminal();
   const context: Context = {
     terminal,
-    async connect(addresses, zone) {
+    async connect(addresses, zone, clusterId) {
       const { Client } = await import("../net/client/client.ts");
       const { connectOptionsFrom } = await import("./keys.ts");
       const options = connectOptionsFrom(terminal, addresses);
-      return await Client.connect(addresses, given({ ...options, discover: zone !== undefined, zone }));
+      return await Client.connect(
+        addresses,
+        given({ ...options, discover: zone !== undefined, zone, clusterId }),
+      );
     },
     async startNode(options) {
       Deno.permissions.revokeSync({ name: "run" }); // a node never starts another program

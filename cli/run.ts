@@ -68,6 +68,8 @@ async function withVariables(flags: Flags, { terminal }: Context) {
 
 const EXIT_BY_CODE: Readonly<Record<string, number>> = {
   "connect": EXIT.connect,
+  "wrong-cluster": EXIT.connect,
+  "unauthenticated": EXIT.connect,
   "quorum-unmet": EXIT.quorum,
   "timeout": EXIT.quorum,
   "unavailable": EXIT.quorum,

@@ -83,23 +83,27 @@ async function operate<K extends AskKind<OperatorProtocol>>(
   }
 }
 
-/** Send a request to the actor `operator` of the node at `address`, as a client does; see `OtherNodes.ask`. */
+/**
+ * Send a request to the actor `operator` of the node at `address`, as a client does; see `OtherNodes.ask`. If
+ * `clusterId` is given, a node of another cluster counts as unreachable.
+ */
 export async function askAt<K extends AskKind<OperatorProtocol>>(
   environment: Environment,
   address: string,
   kind: K,
   body: Body<OperatorProtocol, K>,
   timeoutMs: number,
+  clusterId?: string,
 ) {
   try {
-    await using client = await Client.connect(address, { environment, discover: false });
+    await using client = await Client.connect(address, { environment, discover: false, clusterId });
     const reply: Reply<OperatorProtocol, K> = await client.admin(kind, body, { timeoutMs });
     return { ok: true, reply } as const;
   } catch (error) {
     if (!(error instanceof DenamoError)) throw error;
     const code = error.definite ? "unreachable" : "timeout";
     // Remove the prefix of a connection error, so that the message begins with the address.
-    const reason = error.message.replace(/^connect: /, "");
+    const reason = error.message.replace(/^(connect|wrong-cluster|unauthenticated): /, "");
     const message = reason.startsWith(address) ? reason : `${address}: ${reason}`;
     return { ok: false, code, message } as const;
   }

@@ -176,8 +176,19 @@ export interface Listener {
   close(): void;
 }
 
-/** Why a network call failed. `exhausted`: no descriptor or no memory is left; the same call can succeed later. */
-export type NetworkErrorCode = "refused" | "timeout" | "in-use" | "closed" | "reset" | "exhausted" | "failed";
+/**
+ * Why a network call failed. `exhausted`: no descriptor or no memory is left; the same call can succeed later.
+ * `untrusted`: the certificate of the other side is not derived from a secret that this process knows.
+ */
+export type NetworkErrorCode =
+  | "refused"
+  | "timeout"
+  | "in-use"
+  | "closed"
+  | "reset"
+  | "exhausted"
+  | "untrusted"
+  | "failed";
 
 /** A {@link Network} call that fails rejects with this error. */
 export class NetworkError extends Error {

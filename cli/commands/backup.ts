@@ -109,10 +109,11 @@ async function backUp(client: NodeClient, directory: string, onProgress: OnProgr
 
 async function backUpAll(client: NodeClient, directory: string, context: Context, onProgress: OnProgress) {
   const [ring, { quorum }] = await Promise.all([client.admin("ring", {}), client.admin("clusterState", {})]);
+  const connect = (address: string) => context.connect(address, undefined, client.clusterId);
   const fractions = ring.members.map(() => 0);
   const parts = await Promise.all(ring.members.map((member, index) => {
     const own = `${directory}/${member.address.replace(/[^\w.-]+/g, "_")}`;
-    return backUpMember(member, own, context, (fraction) => {
+    return backUpMember(member, own, connect, (fraction) => {
       fractions[index] = fraction;
       onProgress(fractions.reduce((sum, one) => sum + one) / fractions.length);
     });
@@ -123,14 +124,14 @@ async function backUpAll(client: NodeClient, directory: string, context: Context
 async function backUpMember(
   { id: node, address }: RingView["members"][number],
   directory: string,
-  context: Context,
+  connect: (address: string) => Promise<NodeClient>,
   onProgress: OnProgress,
 ): Promise<Part> {
   const failed = (code: string, message: string): Part => {
     return { member: { node, address, ok: false, code, message }, epochs: [], isComplete: false, owes: [] };
   };
   try {
-    await using client = await context.connect(address);
+    await using client = await connect(address);
     const before = await client.admin("status", {});
     if (before.node !== node) return failed("wrong-node", `another node answers there: ${before.node}`);
     const outcome = await backUp(client, directory, onProgress);

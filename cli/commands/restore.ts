@@ -8,6 +8,9 @@ import { onFiles, showDamage } from "./storage.ts";
 
 type Restored = Restoration & { readonly path: string };
 
+const CONNECT_ANEW =
+  "the restored nodes are a new cluster: applications fail with wrong-cluster until they connect anew, so restart them\n";
+
 export const restore = command({
   name: "restore",
   summary: "Make a node's data directory from a backup, or those of a whole cluster",
@@ -18,6 +21,7 @@ export const restore = command({
     "Use --all if all members are lost. Then BACKUP is the directory that backup --all has made. Run the command on\n" +
     "every machine that has a part of the backup, and start the nodes. They form a new cluster, which refuses nodes\n" +
     "of the old one. With a PATH, each member gets its own directory within it.\n" +
+    "Clients of the old cluster fail with wrong-cluster: applications must connect anew.\n" +
     "The nodes may have new addresses. If all of them do, start each with some of the new ones as --seeds.\n" +
     "Exits 1 if a backup is damaged, and 2 if there is none.",
   examples: ["restore --all /backups/monday", "restore /backups/n1 ./denamo-data/3001"],
@@ -41,7 +45,8 @@ export const restore = command({
     ));
     const result = flags.all ? { restored: isDone, isOneCluster, members, notHere } : members[0];
     const inWords = (_: unknown, paint: Paint) =>
-      all.map((one) => showRestoration(one, paint)).join("") + showRest(all, notHere, isOneCluster, paint);
+      all.map((one) => showRestoration(one, paint)).join("") + showRest(all, notHere, isOneCluster, paint) +
+      (flags.all && isDone ? CONNECT_ANEW : "");
     show(flags, context, result, inWords);
     return isDone ? EXIT.done : EXIT.failed;
   },

@@ -34,6 +34,8 @@ export class Observer {
   /** The addresses of the members, in the order in which they are tried if the polled member stops answering. */
   #addresses: string[];
   #client: NodeClient | null = null;
+  /** The cluster of the first member that has answered. The observer asks no node of another cluster. */
+  #clusterId: string | undefined;
   #last: Look | null = null;
 
   /** @param named the address that the user has given; the cluster may know this node by another address */
@@ -72,7 +74,7 @@ export class Observer {
   #askOthers(): Promise<Overview | null> {
     const some = this.#addresses.splice(0, MOST_ASKED);
     this.#addresses.push(...some);
-    return this.#ask(some.map((address) => this.context.connect(address)));
+    return this.#ask(some.map((address) => this.context.connect(address, undefined, this.#clusterId)));
   }
 
   /** Ask several members, and resolve to the first answer. Keeps the connection to that member, and closes the rest. */
@@ -85,6 +87,11 @@ export class Observer {
     const first = await Promise.race([Promise.any(answers), silence]).catch(({ errors }: AggregateError) => {
       const bug = errors.find((error) => !isRequestFailure(error));
       if (bug !== undefined) throw bug;
+      // No member answers, and another cluster has the address that the user gave. So waiting cannot help.
+      const moved = errors.find(({ code, message }) =>
+        code === "wrong-cluster" && message.includes(`${this.named} `)
+      );
+      if (moved !== undefined) throw moved;
       return null;
     });
     void Promise.allSettled(clients.map(async (connecting) => { // a connection may have failed
@@ -92,6 +99,7 @@ export class Observer {
       if (client !== first?.client) await client[Symbol.asyncDispose]();
     }));
     this.#client = first && first.client;
+    this.#clusterId ??= first?.client.clusterId;
     return first && first.overview;
   }
 }

@@ -1,4 +1,4 @@
-import { assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals, assertRejects } from "../../actors/runtime/testing/assert.ts";
 import type { Environment } from "../../actors/runtime/environment.ts";
 import { FakeClock } from "../../actors/runtime/testing/fake.ts";
 import type { NodeClient } from "../node_client.ts";
@@ -101,4 +101,23 @@ Deno.test("watch: the remaining time of a membership change is estimated from th
   assertEquals(take(450, 50_000), 10_000);
   assertEquals(take(300, 51_000, 4), null, "another change");
   assertEquals(estimate.take(null, 52_000), null);
+});
+
+Deno.test("watch: it asks only members of its first cluster, and ends if another cluster has the given address", async () => {
+  const cluster = new Cluster(3);
+  const connect = cluster.connect.bind(cluster);
+  let current = "old";
+  Object.assign(cluster, {
+    async connect(address: string, _zone?: string, clusterId = current) {
+      if (clusterId === current) return { ...await connect(address), clusterId };
+      throw Object.assign(new Refused("wrong-cluster", true), {
+        message: `${address} belongs to another one`,
+      });
+    },
+  });
+  const observer = new Observer("m:1", cluster, cluster.clock);
+  await observer.look();
+  cluster.silent.set("m:1", "dead");
+  current = "restored";
+  await assertRejects(() => observer.look(), Refused, "m:1 belongs to another one");
 });

@@ -166,12 +166,12 @@ export class Calls {
     }
   }
 
-  /** Build the `unavailable` failure for a call that no connected node can serve. Null if no node is connected. */
+  /** Build the failure for a call that no connected node can serve. Null if no node is connected. */
   #refusal(): ClientFailure | null {
     const [link] = this.#links.open;
-    return link
-      ? definitely("unavailable", `${link.address}: ${link.about.refusing ?? "it is about to stop"}`)
-      : null;
+    if (link === undefined) return null;
+    return this.#links.lastingFailure ??
+      definitely("unavailable", `${link.address}: ${link.about.refusing ?? "it is about to stop"}`);
   }
 
   #send(link: Link, pending: Pending): void {
@@ -247,13 +247,13 @@ export class Calls {
 
   /**
    * Called when the client could not connect to any node. Reads and writes keep waiting for a connection until their
-   * deadline. Ping and admin calls need one particular node, so they fail at once.
+   * deadline, unless waiting cannot help. Ping and admin calls need one particular node, so they fail at once.
    */
-  onNoneFound(reason: string): void {
+  onNoneFound(failure: ClientFailure): void {
     for (const pending of [...this.#stranded]) {
-      if (pending.call.key !== null) continue;
+      if (pending.call.key !== null && failure.code === "connect") continue;
       this.#stranded.delete(pending);
-      if (this.#pending.get(pending.number)) this.#fail(pending, definitely("connect", reason));
+      if (this.#pending.get(pending.number)) this.#fail(pending, failure);
     }
   }
 
@@ -403,7 +403,7 @@ export class Calls {
   /** Returns why a call was never sent: no node is connected, or all nodes are busy with earlier calls. */
   #idleness(): ClientFailure {
     return this.#links.open.length === 0
-      ? definitely("connect", this.#links.whyNone)
+      ? this.#links.whyNone
       : definitely("overloaded", "earlier calls were not answered in time");
   }
 }

@@ -24,6 +24,7 @@ import {
   type UpdateOptions,
 } from "./client_options.ts";
 import { type ItemType, storedKeyOf } from "../../actors/objects/stored_key.ts";
+import { Home } from "./home.ts";
 import { Items } from "./items.ts";
 import { Requests, type WriteOptions } from "./client_requests.ts";
 import { type Merge, Verbs } from "./verbs.ts";
@@ -36,6 +37,7 @@ import { secured } from "../wire/secured.ts";
 export class Client implements AsyncDisposable {
   /** The first of the given addresses. {@link Client.ping} and {@link Client.admin} always use this node. */
   readonly address: string;
+  readonly #home: Home;
   readonly #calls: Calls;
   /** Sends `ping` and `admin` calls, which always go to the node at `address`. */
   readonly #operator: Calls;
@@ -46,6 +48,7 @@ export class Client implements AsyncDisposable {
   private constructor(addresses: readonly string[], calls: Calls, settings: ClientSettings) {
     const { discover, environment } = settings;
     const address = this.address = addresses[0]!;
+    this.#home = settings.home;
     this.#calls = calls;
     const isOnlyNode = addresses.length === 1 && !discover;
     this.#operator = isOnlyNode ? calls : new Calls([address], { ...settings, discover: false });
@@ -56,7 +59,9 @@ export class Client implements AsyncDisposable {
   /**
    * Connect to a cluster. `addresses` has the addresses (`host:port`) of some members, as a list or as a text with
    * commas. The client finds the other members itself, and turns to another node if one fails. Its connections keep the
-   * process alive: write `await using`, or call `close`. Rejects with code `connect` if no node can be reached.
+   * process alive: write `await using`, or call `close`. Rejects with code `connect` if no node can be reached, with
+   * `wrong-cluster` if the addresses lead to different clusters, and with `unauthenticated` if the nodes do not accept
+   * the user or the secrets. The client never changes its cluster: after a restore, connect anew.
    */
   static async connect(addresses: string | readonly string[], options: ConnectOptions = {}): Promise<Client> {
     // A string read from an environment variable or a file may contain several addresses and end with a newline.
@@ -76,17 +81,25 @@ export class Client implements AsyncDisposable {
     const settings = {
       discover: options.discover ?? true,
       zone: options.zone,
+      home: new Home(options.clusterId ?? null),
       environment,
       core: { ...CLIENT_CORE, ...options.core },
     };
     const calls = new Calls(all, settings);
     const failure = await calls.connect();
     if (failure) {
+      calls.close();
       const hint =
         `; check the name and the password of user ${user}. If the cluster's secret has changed, get a new user file`;
-      throw new DenamoError(user === undefined ? failure : { ...failure, message: failure.message + hint });
+      const isUserRefused = user !== undefined && failure.code === "unauthenticated";
+      throw new DenamoError(isUserRefused ? { ...failure, message: failure.message + hint } : failure);
     }
     return new Client(all, calls, settings);
+  }
+
+  /** The id of the client's cluster. Undefined while the client has met only nodes that are about to join one. */
+  get clusterId(): string | undefined {
+    return this.#home.clusterId ?? undefined;
   }
 
   /** Read a key. */

@@ -2,6 +2,7 @@
 
 import type { Environment } from "../../actors/runtime/environment.ts";
 import type { ClientErrorCode, ClientFailure } from "./errors.ts";
+import type { Home } from "./home.ts";
 import { PROTOCOL_VERSION } from "../../actors/runtime/protocol_version.ts";
 import { Window } from "../wire/window.ts";
 
@@ -30,6 +31,7 @@ export interface ClientSettings {
   readonly discover: boolean;
   /** The client prefers members in this zone. Undefined: it treats all members the same. */
   readonly zone: string | undefined;
+  readonly home: Home;
   readonly environment: ClientEnvironment;
   readonly core: ClientCore;
 }

@@ -24,6 +24,11 @@ export interface ConnectOptions {
    * cannot be reached at their own addresses, for example behind forwarded ports.
    */
   readonly discover?: boolean;
+  /**
+   * The id of the cluster (32 hex digits), as `Client.clusterId` returns it. The client refuses nodes of any other
+   * cluster. Default: the cluster of the first node that answers.
+   */
+  readonly clusterId?: string | undefined;
   /** The client prefers members in this failure zone. Default: it treats all members the same. */
   readonly zone?: string;
   /** The cluster's secret, if it has one. While the secret is being changed, give both the old and the new one. */
@@ -123,7 +128,17 @@ const SET: readonly (keyof SetOptions)[] = [...CALL, "ttlMs", "expiresAtMs", "co
 
 /** The options that each method of the client accepts. */
 const KNOWN: Readonly<Record<string, readonly string[]>> = {
-  connect: ["discover", "zone", "secrets", "user", "password", "authority", "environment", "core"],
+  connect: [
+    "discover",
+    "clusterId",
+    "zone",
+    "secrets",
+    "user",
+    "password",
+    "authority",
+    "environment",
+    "core",
+  ],
   get: [...CALL, "r", "sloppy"],
   set: SET,
   delete: [...CALL, "w", "sloppy", "context"],

@@ -5,8 +5,12 @@ import type { AskErrorCode } from "../../actors/runtime/messages.ts";
 export type ClientErrorCode =
   | FailureCode
   | AskErrorCode
-  /** No node could be reached in time, or all of them refused the client. */
+  /** No node could be reached in time. */
   | "connect"
+  /** The addresses lead to another cluster than the client's, as after a restore. Do not retry: connect anew. */
+  | "wrong-cluster"
+  /** The nodes do not accept the client's user, password or secrets. Do not retry: get valid ones. */
+  | "unauthenticated"
   /** The connection broke before the answer came. The client did not retry, because that would be unsafe. */
   | "lost"
   /** The caller aborted the call. */

@@ -45,6 +45,8 @@ export class Link {
   isRetired = false;
   /** The client disconnects from this node as soon as it is connected to enough other nodes. */
   isTemporary = false;
+  /** The node has left the client's cluster to join another one. It gets administrative calls, but none for keys. */
+  hasMoved = false;
   /** The number of consecutive periodic checks in which the node was silent although the client expected an answer. */
   #quietBeats = 0;
   #heardAt = 0;
@@ -84,11 +86,6 @@ export class Link {
     }
   }
 
-  /** The id of the node's cluster. It changes when the node joins another cluster. */
-  get clusterId(): string {
-    return this.about.clusterId;
-  }
-
   /** Whether the number of unanswered calls has reached the limit for this node. */
   get isFull(): boolean {
     return this.inFlight >= this.window.size;
@@ -99,7 +96,7 @@ export class Link {
    * `patienceBeats` periodic checks without an answer.
    */
   fitness(nowMs: number, patienceBeats: number): number {
-    if (this.about.refusing !== null) return FITNESS.refusing;
+    if (this.about.refusing !== null || this.hasMoved) return FITNESS.refusing;
     const isQuiet = this.#quietBeats >= patienceBeats && this.channel.aliveAt <= this.#heardAt;
     return isQuiet ? FITNESS.silent : nowMs < this.#restsUntil ? FITNESS.resting : FITNESS.fit;
   }

@@ -9,10 +9,11 @@
 
 import { NetworkError } from "../../actors/runtime/environment.ts";
 import { Channel, reasonOf } from "../wire/channel.ts";
-import { connectTo } from "../wire/greet.ts";
+import { connectTo, HandshakeRefused } from "../wire/greet.ts";
 import type { Calls } from "./calls.ts";
 import type { ClientSettings } from "./client_core.ts";
 import { type ClientFailure, definitely } from "./errors.ts";
+import { isUndecided, lastingFailure, type Rejection } from "./home.ts";
 import { BEAT_MS, FITNESS, Link } from "./link.ts";
 import type { Frame } from "../wire/frame.ts";
 import { ABOUT } from "../wire/messages/handshake_messages.ts";
@@ -25,6 +26,8 @@ const MOST_LINKS = 3;
 const MOST_LINKS_WITH_OWNERS = 32;
 /** How long the client waits for a node to answer before it also tries to connect to the next node. */
 const HEAD_START_MS = 100;
+/** How long a new client waits for the node at a given address that its cluster does not list as a member. */
+const UNLISTED_MS = 1_000;
 /** The longest pause between attempts to connect while a call waits for a node. Each failure doubles the pause. */
 const NEEDED_MAX_MS = 500;
 /** The longest pause between attempts to connect to more nodes, while no call waits for a node. */
@@ -43,8 +46,8 @@ export class Links {
   readonly #aliases = new Set<string>();
   /** The owners of the last key for which the client had to ask a non-owner. The client will try to connect to one. */
   missedOwners: readonly string[] = [];
-  /** The id of the cluster whose nodes the client accepts. Null until a connected node can serve requests. */
-  #clusterId: string | null = null;
+  /** Maps each address whose node the client could not use at the last attempt to the reason. */
+  readonly #rejections = new Map<string, Rejection>();
   /** Whether the client is looking for more nodes. */
   isSearching = false;
   #searchedAt = -Infinity;
@@ -58,24 +61,56 @@ export class Links {
 
   constructor(readonly given: readonly string[], readonly settings: ClientSettings, readonly calls: Calls) {}
 
-  /** The reason why the client has no connection to any node, for error messages. */
-  get whyNone(): string {
-    return this.#whyNone ?? `${this.given.join(", ")} cannot be reached`;
+  /** The failure of a call while the client has no connection to any node. */
+  get whyNone(): ClientFailure {
+    return this.lastingFailure ??
+      definitely("connect", this.#whyNone ?? `${this.given.join(", ")} cannot be reached`);
+  }
+
+  /** The failure of every call if the client has lost its cluster or its access to it; otherwise null. */
+  get lastingFailure(): ClientFailure | null {
+    if (this.open.some(({ about }) => about.clusterId === this.settings.home.clusterId)) return null;
+    return lastingFailure(this.given, this.#rejections.values());
   }
 
   /** Connect to a node. Resolves to null, or to the failure if no node can be reached. */
   async connect(): Promise<ClientFailure | null> {
     const isUnserved = () => this.open.every(({ about }) => about.refusing !== null);
+    const isClusterGiven = this.settings.home.clusterId !== null;
     const attempts = await this.#tryAll(this.given, isUnserved);
     if (this.open.length === 0) {
       const reasons = await Promise.any(attempts).then(() => null, reasonsOf);
-      if (reasons !== null) return definitely("connect", reasons);
+      if (reasons !== null) return this.lastingFailure ?? definitely("connect", reasons);
     }
+    const mixed = isClusterGiven ? null : await this.#checkGiven(attempts);
+    if (mixed !== null) return mixed;
     // Look for a node in the client's zone now, so that even the first call goes to a node there.
     const isAway = () => this.open.every(({ node }) => this.isFar(node.address));
     const isWanted = (address: string) => this.#near.has(address) && isAway();
     if (isAway()) await this.#tryAll(this.#candidates().slice(0, MOST_LINKS), isWanted);
     return null;
+  }
+
+  /**
+   * Returns a failure if the given addresses lead to different clusters, because the client cannot know which one is
+   * meant. Asks only at the addresses that the connected nodes do not list as members. `begun` has the
+   * attempts to connect to the first given addresses.
+   */
+  async #checkGiven(begun: readonly Promise<void>[]): Promise<ClientFailure | null> {
+    const listed = this.open.flatMap((
+      { address, about },
+    ) => [address, ...about.members.map((one) => one.address)]);
+    const attempts = this.given.flatMap((address, index) =>
+      listed.includes(address) ? [] : begun[index] ?? this.#try(address)
+    );
+    if (attempts.length > 0) await this.#awaitAtMost(UNLISTED_MS, Promise.allSettled(attempts));
+    const other = this.given.find((address) => this.#rejections.get(address)?.code === "wrong-cluster");
+    if (other === undefined) return null;
+    const own = this.open.find(({ about }) => !isUndecided(about))?.address ?? "the other addresses";
+    return definitely(
+      "wrong-cluster",
+      `${own} and ${other} belong to different clusters; give only addresses of one cluster`,
+    );
   }
 
   /** Whether a node is outside the client's zone. Always false if no member is in the client's zone. */
@@ -111,7 +146,7 @@ export class Links {
   #onNoneFound(error: unknown): void {
     if (this.open.length > 0) return;
     this.#whyNone = reasonsOf(error);
-    this.calls.onNoneFound(this.#whyNone);
+    this.calls.onNoneFound(this.whyNone);
   }
 
   retire(link: Link): void {
@@ -183,32 +218,51 @@ export class Links {
       if (this.isClosed || !isWanted(address)) continue;
       const attempt = this.#try(address);
       attempts.push(attempt);
-      await new Promise<void>((resolve) => {
-        const timer = this.settings.environment.clock.after(HEAD_START_MS, resolve);
-        void attempt.catch(reasonOf).then(() => {
-          timer.cancel();
-          resolve();
-        });
-      });
+      await this.#awaitAtMost(HEAD_START_MS, attempt.catch(reasonOf));
     }
     return attempts;
+  }
+
+  #awaitAtMost(limitMs: number, task: Promise<unknown>): Promise<void> {
+    return new Promise((resolve) => {
+      const timer = this.settings.environment.clock.after(limitMs, resolve);
+      void task.then(() => {
+        timer.cancel();
+        resolve();
+      });
+    });
   }
 
   async #try(address: string): Promise<void> {
     const { clock, network } = this.settings.environment;
     const isAdditional = this.#isWantedOwner(address);
     this.#trying.set(address, null);
+    let link: Link | null = null;
     try {
       const channel = new Channel(await connectTo(network, address), clock);
       this.#trying.set(address, channel);
       if (this.isClosed) channel.close(CLOSED);
-      this.#adopt(await Link.over(channel, address, this.settings.core), isAdditional);
+      link = await Link.over(channel, address, this.settings.core);
+      this.#adopt(link, isAdditional);
     } catch (error) {
       const reason = reasonOf(error);
+      if (link === null) this.#noteRejection(address, this.#loginRejection(address, error));
       throw reason.includes(address) ? error : new NetworkError("failed", `${address}: ${reason}`);
     } finally {
       this.#trying.delete(address);
     }
+  }
+
+  /** Returns the rejection if a handshake has failed because of the client's credentials; otherwise null. */
+  #loginRejection(address: string, error: unknown): Rejection | null {
+    const code = "unauthenticated";
+    const message = `${address}: ${reasonOf(error)}`;
+    // A node that refuses a user has proved that it is a member, and all members have the same users.
+    if (error instanceof HandshakeRefused && error.refusal === "stranger") {
+      return { code, message, addresses: this.given };
+    }
+    const isUntrusted = error instanceof NetworkError && error.code === "untrusted";
+    return isUntrusted ? { code, message, addresses: [address] } : null;
   }
 
   /** Whether the client knows more than one node, so that it can fail over. */
@@ -220,9 +274,12 @@ export class Links {
   #adopt(link: Link, isAdditional: boolean): void {
     const { address, node, channel } = link;
     const { random } = this.settings.environment;
-    const isKnown = this.open.some((other) => other.node.nodeId === node.nodeId);
-    if (isKnown) this.#aliases.add(address);
-    const problem = this.isClosed ? CLOSED : isKnown ? `${address} is connected already` : this.#learn(link);
+    // A restored node has the id of the original, so compare the clusters first.
+    let problem = this.isClosed ? CLOSED : this.#learn(link);
+    if (problem === null && this.open.some((other) => other.node.nodeId === node.nodeId)) {
+      this.#aliases.add(address);
+      problem = `${address} is connected already`;
+    }
     if (problem !== null) {
       channel.close(problem);
       throw new NetworkError("failed", problem);
@@ -247,15 +304,19 @@ export class Links {
   }
 
   /** Store what a node reports about its cluster. Returns why the client cannot use the node; null if it can. */
-  #learn({ address, about, clusterId }: Link): string | null {
-    if (about.refusing === null) {
-      if (this.#clusterId !== null && clusterId !== this.#clusterId) {
-        return `${address} belongs to another cluster than the nodes that this client knows`;
-      }
-      this.#clusterId = clusterId;
+  #learn({ address, about }: Link): string | null {
+    const rejection = this.settings.home.meet(address, about);
+    this.#noteRejection(address, rejection);
+    if (rejection !== null) return rejection.message;
+    if (about.refusing === null || this.#members.length === 0 && !isUndecided(about)) {
+      this.#learnMembers(about.members);
     }
-    if (about.refusing === null || this.#members.length === 0) this.#learnMembers(about.members);
     return null;
+  }
+
+  #noteRejection(address: string, rejection: Rejection | null): void {
+    if (rejection === null) this.#rejections.delete(address);
+    else this.#rejections.set(address, rejection);
   }
 
   #learnMembers(members: readonly Place[]): void {
@@ -273,12 +334,14 @@ export class Links {
 
   #onFrame(link: Link, frame: Frame): void {
     if (frame.message !== ABOUT.number) return this.calls.onAnswer(link, frame);
-    const before = link.clusterId;
+    const { clusterId } = this.settings.home;
+    const wasHome = link.about.clusterId === clusterId;
     link.about = readMessage(ABOUT, frame);
-    // If the node has moved from the client's cluster to another cluster, the client switches to that cluster too.
-    if (before === this.#clusterId) this.#clusterId = link.clusterId;
+    // The client keeps the connection to its own node if that node joins a cluster, so that the request to join gets
+    // its answer.
+    link.hasMoved ||= wasHome && link.about.clusterId !== clusterId;
     const problem = this.#learn(link);
-    if (problem !== null) link.channel.close(problem);
+    if (problem !== null && !link.hasMoved) link.channel.close(problem);
     this.calls.onChange();
   }
 

@@ -144,14 +144,13 @@ Deno.test("if a client knows only one node, an error of that node ends the call 
   await simulation.complete(client.get("k"));
 });
 
-Deno.test("if the only node that a client knows joins a cluster and hangs, the client uses other members", async () => {
+Deno.test("if the only node that a client knows is still joining, and hangs after it has joined, the client uses other members", async () => {
   const { simulation, nodes } = await cluster(3);
   const [node, { facts: { clusterId } }] = nodes as [TestNode, TestNode];
   const { about } = node;
   Object.assign(node.facts, { clusterId: "d".repeat(32) });
-  node.about = { ...about, members: about.members.slice(0, 1) };
+  node.about = { refusing: "joining", members: about.members.slice(0, 1) };
   const client = await clientOf(simulation, 1);
-  await simulation.complete(client.get("k"));
   Object.assign(node.facts, { clusterId });
   node.about = about;
   await simulation.runFor(1_000);

@@ -201,6 +201,7 @@ export class Cluster implements AsyncDisposable {
     const environment = this.#environment(index, options);
     const started = await Node.start(options, environment, own);
     machine.node = started;
+    machine.isEnded = false;
     machine.id = started.id;
     if (this.simulation === null) machine.port = started.endpoint.port;
     void started.terminated.then(({ reason }) => {
@@ -230,6 +231,7 @@ export class Cluster implements AsyncDisposable {
     const machine = this.#machine(index);
     if (!this.simulation.isAlive(machine.name)) throw new Error(`node ${index} does not run`);
     machine.node = null;
+    machine.isEnded = true;
     if (power) this.simulation.crashNode(machine.name);
     else this.simulation.killNode(machine.name);
   }
@@ -237,7 +239,7 @@ export class Cluster implements AsyncDisposable {
   /** Stop one node, as SIGTERM does. */
   async stop(index: number): Promise<void> {
     const node = this.node(index);
-    this.#machine(index).node = null;
+    Object.assign(this.#machine(index), { node: null, isEnded: true });
     await node.stop();
   }
 
@@ -319,8 +321,9 @@ export class Cluster implements AsyncDisposable {
   }
 
   /**
-   * End all faults, and start the nodes that are down. Call this within {@link Cluster.run}. Resolves when every member
-   * serves. If that takes more than a simulated minute, rejects with the state of each node.
+   * End all faults, and start the nodes that are down, also those that {@link Cluster.kill} or {@link Cluster.stop} has
+   * ended. Call this within {@link Cluster.run}. Resolves when every member serves. If that takes more than a minute,
+   * rejects with the state of each node.
    */
   async heal(): Promise<void> {
     this.#mustRun("heal");
@@ -330,6 +333,10 @@ export class Cluster implements AsyncDisposable {
       }
     };
     this.#isSeeded = this.#machines.some(({ moves }) => moves > 0);
+    for (const machine of this.#machines.filter(({ isEnded, isRemoved }) => isEnded && !isRemoved)) {
+      if (this.#nemesis === null) await this.start(machine.index);
+      else machine.isWanted = true;
+    }
     const recovery = new Recovery(
       this,
       this.#machines,

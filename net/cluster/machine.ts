@@ -28,6 +28,8 @@ export class Machine {
   isRemoved = false;
   /** Whether the node must be started again if it is down, for example after a fault has killed it. */
   isWanted = false;
+  /** Whether the node was killed or stopped, and has not started since. */
+  isEnded = false;
   starting: Promise<void> | null = null;
   #starts = 0;
   #isStopping = false;

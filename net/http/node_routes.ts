@@ -38,18 +38,28 @@ export class Operators {
 
   /** Ask the node at `address`, or this node. @throws {HttpError} if the request is refused or fails */
   async ask<K extends AskKind<OperatorProtocol>>(
-    { request: { remote }, user }: From,
+    { request, user }: From,
     kind: K,
     body: Body<OperatorProtocol, K>,
     address: string | null = null,
   ): Promise<Answered<K>> {
     const isChange = ADMIN_REQUESTS[kind].isChange === true;
     const timeoutMs = isChange ? CHANGE_MS : QUESTION_MS;
-    const asked = { sender: { remote, user }, isCurrent: this.isCurrent, kind, body, timeoutMs };
+    const asked = {
+      sender: { remote: request.remote, user },
+      isCurrent: this.isCurrent,
+      kind,
+      body,
+      timeoutMs,
+    };
+    // A request with `known` goes to a node that is about to join. Any other one must stay within this cluster.
+    const own = address === null || "known" in body
+      ? null
+      : await this.ask({ request, user }, "clusterState", {});
     const answer = address === null
       ? await askOperator(this.context, asked)
       : await askOperator(this.context, asked, (kind, body) =>
-        askAt(this.context.environment, address, kind, body, timeoutMs));
+        askAt(this.context.environment, address, kind, body, timeoutMs, own?.clusterId));
     if (!answer.ok) throw new HttpError({ ...answer, definite: !isChange || NOT_DONE.includes(answer.code) });
     const reply = answer.reply as Answered<K> | Refusal;
     if ("ok" in reply && reply.ok === false) throw new HttpError({ definite: true, ...reply });

@@ -89,12 +89,12 @@ export class SlowRequests {
   /** Fetch the trace spans of the given requests from all live members. */
   async #collect(requests: readonly Slow[]): Promise<void> {
     const { environment, ref, self, tracer } = this.context;
-    const { members } = await ref<OperatorProtocol>("operator").ask("clusterState", {}, ASK);
+    const { members, clusterId } = await ref<OperatorProtocol>("operator").ask("clusterState", {}, ASK);
     const others = members.filter(({ id, liveness }) => liveness === "alive" && id !== self.address.node);
     const ids = requests.map(({ whole }) => whole.traceId);
     const theirs = await Promise.all(others.map(async ({ address }) => {
       try {
-        await using client = await Client.connect(address, { environment, discover: false });
+        await using client = await Client.connect(address, { environment, discover: false, clusterId });
         return await Promise.all(ids.map((id) => client.admin("trace", { id }, ASK)));
       } catch (error) {
         if (error instanceof DenamoError) return []; // the result then lacks the steps of this member

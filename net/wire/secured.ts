@@ -3,6 +3,11 @@
 import type { Log, Network } from "../../actors/runtime/environment.ts";
 import type { Keys } from "../../actors/runtime/real/credentials.ts";
 import type { SecureNetwork } from "../../actors/runtime/real/secure_network.ts";
+import { concatBytes } from "../../actors/runtime/bytes.ts";
+import { LIMITS } from "../../actors/runtime/limits.ts";
+import { FrameWriter } from "./frame_writer.ts";
+import { REFUSED } from "./messages/handshake_messages.ts";
+import { writeMessage } from "./messages/message.ts";
 
 /**
  * Returns a copy of `environment` whose connections are encrypted and reach only processes that know a secret of the
@@ -30,7 +35,19 @@ export async function secured<E extends { readonly network: Network; readonly lo
     import("../../actors/runtime/real/credentials.ts"),
   ]);
   const credentials = user === undefined ? await credentialsOf(keys) : credentialsOfUser(authority!, user);
-  return { ...environment, network: new SecureNetwork(credentials, environment.log) };
+  const network = new SecureNetwork(credentials, environment.log);
+  network.loginRefusal = loginRefusal();
+  return { ...environment, network };
+}
+
+/** Returns the frame that refuses a login. It does not say whether the user exists. */
+function loginRefusal(): Uint8Array {
+  const writer = new FrameWriter(LIMITS.handshakeBytes);
+  writeMessage(writer, REFUSED, { number: 0 }, {
+    code: "stranger",
+    message: "wrong password, or no such user",
+  });
+  return concatBytes(...writer.take());
 }
 
 /** Returns the environment's encrypted network (see {@link secured}), or undefined if it does not use encryption. */

@@ -77,6 +77,7 @@ Deno.test("a restored cluster has all writes acknowledged before the backup, and
 
   await destroy(trio);
   const restored = await denamo(["restore", "--all", backup]);
+  assertMatch(restored.out, /until they connect anew/);
   assertEquals([restored.code, restored.err], [0, ""]);
   await Promise.all([0, 1, 2].map((index) => trio.restart(index)));
   await trio.whole();

@@ -20,7 +20,7 @@ import { LIMITS } from "../limits.ts";
 export interface Keys {
   /**
    * The cluster's secret. While the secret is being changed, the list has the new secret and the old one. This
-   * process uses the first secret to connect to others, and accepts connections with any secret in the list.
+   * process connects with a secret that the other side knows, and accepts connections with any secret in the list.
    */
   readonly secrets: readonly string[];
   /** The user to log in as. Absent if this process connects with the cluster's secret. */
@@ -50,7 +50,7 @@ export interface Credentials {
   readonly certificates: readonly Certificate[];
   /** Keys that sign the causal contexts given to clients, so that a client cannot forge one. One key per secret. */
   readonly sealKeys: readonly Uint8Array[];
-  /** Tokens that prove knowledge of a cluster secret, one per secret. A process sends the first, and accepts any. */
+  /** Tokens that prove knowledge of a cluster secret, one per secret. A process accepts any of them. */
   readonly passes: readonly Uint8Array[];
 }
 

@@ -9,29 +9,34 @@ import { connect } from "node:net";
 import { connect as connectWithTls } from "node:tls";
 import { type Connection, type Endpoint, type Listener, type Network, NetworkError } from "../environment.ts";
 import type { Credentials } from "./credentials.ts";
+import { type Proof, Proofs } from "./proofs.ts";
 import { SocketConnection } from "./socket_connection.ts";
 import { asNetworkError, handshakeError } from "./system_calls.ts";
 
 /** Opens connections with `node:net`, or with `node:tls` if there are credentials. Cannot listen. */
 export class NodeNetwork implements Network {
-  readonly #credentials: Credentials | undefined;
+  readonly #proofs: Proofs | undefined;
 
   constructor(credentials?: Credentials) {
-    this.#credentials = credentials;
+    this.#proofs = credentials && new Proofs(credentials);
   }
 
   listen(): Promise<Listener> {
     return Promise.reject(new NetworkError("failed", "only Deno can run a node"));
   }
 
-  async connect({ host, port }: Endpoint, timeoutMs: number): Promise<Connection> {
-    const credentials = this.#credentials;
-    const socket = credentials
+  connect(endpoint: Endpoint, timeoutMs: number): Promise<Connection> {
+    const dial = (proof?: Proof) => this.#connect(endpoint, timeoutMs, proof);
+    return this.#proofs?.tryEach(dial) ?? dial();
+  }
+
+  async #connect({ host, port }: Endpoint, timeoutMs: number, proof?: Proof): Promise<Connection> {
+    const socket = proof
       ? connectWithTls({
         host,
         port,
-        servername: credentials.name,
-        ca: [...credentials.authorities],
+        servername: proof.name,
+        ca: [proof.authority],
         rejectUnauthorized: true, // set explicitly, so that NODE_TLS_REJECT_UNAUTHORIZED cannot turn it off
       })
       : connect({ host, port });
@@ -43,9 +48,9 @@ export class NodeNetwork implements Network {
       timeoutMs,
     );
     try {
-      await once(socket, credentials ? "secureConnect" : "connect");
+      await once(socket, proof ? "secureConnect" : "connect");
       socket.setKeepAlive(true);
-      const pass = credentials?.passes[0] ?? new Uint8Array();
+      const pass = proof?.pass ?? new Uint8Array();
       for (let at = 0; at < pass.length;) at += await connection.write(pass.subarray(at));
       return connection;
     } catch (error) {

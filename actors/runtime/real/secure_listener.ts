@@ -41,6 +41,8 @@ export interface SecureListenerOptions {
   readonly network: Pick<Network, "connect">;
   readonly log: Pick<Log, "info"> | undefined;
   readonly logIn: LogIn;
+  /** The listener sends these bytes to a client whose name or password is wrong, so that the client does not retry. */
+  readonly loginRefusal: Uint8Array;
 }
 
 /** A connection that this process has accepted. */
@@ -232,7 +234,9 @@ export class SecureListener implements Listener {
     const { pass, login } = connection;
     if (login === null) return this.#isValid(pass) ? null : "it has another secret";
     connection.user = this.#options.logIn(login) ?? undefined;
-    return connection.user === undefined ? "wrong password, or no such user" : null;
+    if (connection.user !== undefined) return null;
+    await connection.write(this.#options.loginRefusal).catch(() => {}); // the client may have hung up
+    return "wrong password, or no such user";
   }
 
   #onAccepted(connection: AcceptedConnection): void {

@@ -12,6 +12,7 @@ import type { Connection, Endpoint, Listener, Log, Network } from "../environmen
 import { equalBytes } from "../bytes.ts";
 import type { Credentials } from "./credentials.ts";
 import { RealNetwork } from "./network.ts";
+import { type Proof, Proofs } from "./proofs.ts";
 import { type LogIn, SecureListener } from "./secure_listener.ts";
 import { handshakeError } from "./system_calls.ts";
 
@@ -23,10 +24,14 @@ export class SecureNetwork implements Network {
   readonly #dialled = new Map<Connection, Uint8Array>();
   /** Finds the user with a name and password. Until this function is set, no user can log in. */
   logIn: LogIn = () => null;
+  /** The bytes that tell a client that its name or password is wrong. A listener sends them before it hangs up. */
+  loginRefusal: Uint8Array = new Uint8Array(0);
   #credentials: Credentials;
+  #proofs: Proofs;
 
   constructor(credentials: Credentials, log?: Pick<Log, "info">) {
     this.#credentials = credentials;
+    this.#proofs = new Proofs(credentials);
     this.#log = log;
   }
 
@@ -45,6 +50,7 @@ export class SecureNetwork implements Network {
       if (!credentials.passes.some((other) => equalBytes(other, pass))) connection.close();
     }
     this.#credentials = credentials;
+    this.#proofs = new Proofs(credentials);
     for (const listener of this.#listeners) listener.renew(credentials);
   }
 
@@ -55,22 +61,30 @@ export class SecureNetwork implements Network {
       network: this,
       log: this.#log,
       logIn: (login) => this.logIn(login),
+      loginRefusal: this.loginRefusal,
     });
     this.#listeners.add(listener);
     listener.onClose = () => this.#listeners.delete(listener);
     return listener;
   }
 
-  async connect(endpoint: Endpoint, timeoutMs: number): Promise<Connection> {
-    const { authorities, name, passes: [pass] } = this.#credentials;
+  connect(endpoint: Endpoint, timeoutMs: number): Promise<Connection> {
+    return this.#proofs.tryEach((proof) => this.#connect(endpoint, timeoutMs, proof));
+  }
+
+  async #connect(
+    endpoint: Endpoint,
+    timeoutMs: number,
+    { authority, name, pass }: Proof,
+  ): Promise<Connection> {
     const network = new RealNetwork(async (socket, signal) => {
-      const secured = await Deno.startTls(socket, { hostname: name, caCerts: [...authorities] });
+      const secured = await Deno.startTls(socket, { hostname: name, caCerts: [authority] });
       const close = () => secured.close();
       signal.addEventListener("abort", close);
       try {
         if (signal.aborted) close(); // the signal aborted before the listener was added
         await secured.handshake();
-        for (let at = 0; at < pass!.length;) at += await secured.write(pass!.subarray(at));
+        for (let at = 0; at < pass.length;) at += await secured.write(pass.subarray(at));
         return secured;
       } catch (error) {
         if (!signal.aborted) close();
@@ -85,7 +99,7 @@ export class SecureNetwork implements Network {
       this.#dialled.delete(connection);
       close();
     };
-    this.#dialled.set(connection, pass!);
+    this.#dialled.set(connection, pass);
     return connection;
   }
 }

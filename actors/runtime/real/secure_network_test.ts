@@ -54,10 +54,8 @@ Deno.test("TLS: a node with another cluster's secret cannot connect, and the err
 Deno.test("TLS: a client that trusts the certificate but does not know the secret is disconnected", async () => {
   const refusals: unknown[] = [];
   const ours = await credentialsOf({ secrets: [OURS] });
-  const careless = new SecureNetwork({
-    ...await credentialsOf({ secrets: [THEIRS] }),
-    authorities: ours.authorities,
-  });
+  const { passes } = await credentialsOf({ secrets: [THEIRS] });
+  const careless = new SecureNetwork({ ...ours, passes });
   const log = { info: (message: string, fields?: LogFields) => void refusals.push([message, fields]) };
   const listener = await new SecureNetwork(ours, log).listen(LOCAL);
   const accepted = listener.accept();

@@ -78,7 +78,7 @@ export function handshakeError(error: unknown): NetworkError {
   const message = error instanceof Error ? error.message : String(error);
   const isStranger = /certificate/.test(message);
   const why = isStranger ? OTHER_SECRET : "perhaps the other side has no secret, and does not use TLS";
-  return new NetworkError("failed", `${why} (${message})`);
+  return new NetworkError(isStranger ? "untrusted" : "failed", `${why} (${message})`);
 }
 
 /** Map a file system error to a disk error code; `io` if it is unknown. Not for a failed sync, which is always `io`. */

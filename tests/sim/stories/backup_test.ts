@@ -296,6 +296,49 @@ Deno.test("a cluster restored while the old one still runs stays separate from i
     for (const index of [0, 1, 2]) assertEquals((await statusOf(stage, index)).alive, 3);
   }));
 
+Deno.test("a client of a trial node that is cut off writes nothing to production, whose addresses the node lists", () =>
+  onStage({ nodes: 3 }, async (stage) => {
+    const { cluster, world } = stage;
+    const client = await cluster.connect();
+    for (const key of ["changed", "deleted"]) await client.set(key, "production", { w: 3 });
+    await backUp(stage, 0);
+    world.disk("trial").restore(parts(world.disk(machine(0)).snapshot(), "backup")[0]);
+    const environment = world.environment("trial");
+    await restore(environment, { backup: BACKUP, path: "data", wholeCluster: true }, () => {});
+    const storage = { engine: "memory", path: "data", reserveBytes: 0 } as const;
+    const trial = await Node.start({ logLevel: "silent", partitions: 16, storage, port: 5001 }, environment);
+    await stage.sleep(20_000);
+    const tester = await Client.connect(trial.address, { environment: world.environment("guest") });
+    const calls = [tester.set("changed", "trial"), tester.delete("deleted")];
+    for (const { code } of await Promise.all(calls.map(failureOf))) assertEquals(code, "unavailable");
+    for (const key of ["changed", "deleted"]) {
+      assertEquals((await client.get(key, { r: 3 })).texts(), ["production"]);
+    }
+  }));
+
+for (const restored of [[0, 1, 2], [1, 2]]) {
+  Deno.test(`after ${restored.length} of 3 members are restored as a new cluster, an old client is told to connect anew`, () =>
+    onStage({ nodes: 3 }, async (stage) => {
+      const { cluster, until } = stage;
+      const client = await cluster.connect({ to: [0], discover: true });
+      const { context } = await client.set("k", "v", { w: 3 });
+      for (const index of restored) await backUp(stage, index);
+      for (const index of [0, 1, 2]) lose(stage, index);
+      for (const index of restored) await putBack(stage, index, true);
+      await Promise.all(restored.map((index) => cluster.start(index)));
+      const anew = await cluster.connect();
+      await until(() => anew.get("k").then(() => true, () => false));
+      for (const call of [() => client.set("k", "w"), () => client.get("k"), () => client.keys().next()]) {
+        const since = stage.world.now();
+        const { code, definite, message } = await failureOf(call());
+        assertEquals([code, definite, stage.world.now() - since < 2_000], ["wrong-cluster", true, true]);
+        assertMatch(message, /connect anew/);
+      }
+      assertEquals((await failureOf(anew.put("k", "w", { context }))).code, "bad-context");
+      assertEquals((await anew.get("k")).texts(), ["v"]);
+    }));
+}
+
 Deno.test("if two of three members are restored from backups as a new cluster, the third cannot connect to them", () =>
   onStage({ nodes: 3 }, async (stage) => {
     const { cluster, until, sleep } = stage;

@@ -212,3 +212,18 @@ Deno.test(
     // If the first node were still running, the test runner would report its open listener as a leak.
   },
 );
+
+Deno.test("heal starts the nodes that kill and stop have ended, in a simulation and on the real clock", async () => {
+  await using simulated = await Cluster.inProcess({ seed: 1, machines: 4 });
+  await simulated.run(async () => {
+    simulated.kill(1);
+    await simulated.stop(2);
+    await simulated.heal();
+    assertEquals(simulated.nodes.length, 3);
+    await (await simulated.connect()).set("k", "v", { w: 3, sloppy: false });
+  });
+  await using real = await Cluster.inProcess({ nodes: 1, node: { partitions: 4 } });
+  await real.stop(0);
+  await real.heal();
+  assertEquals(real.nodes.length, 1);
+});

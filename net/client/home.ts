@@ -1,0 +1,55 @@
+/**
+ * Decides which nodes a client may use, and whether it has lost its cluster for good.
+ *
+ * A client belongs to the cluster of the first node that it meets, and never changes it. The addresses of members prove
+ * nothing: a cluster that is restored for a trial still lists the addresses of production, and a node of any cluster
+ * may get the address of a dead member. So the client compares the cluster id in every handshake.
+ *
+ * A stranger at one address is no reason to give up, because the client's own nodes may only be restarting. The client
+ * fails with `wrong-cluster` only if strangers hold most of the addresses that the application gave it.
+ */
+
+import type { About } from "../../actors/gossiper/facts.ts";
+import { type ClientFailure, definitely } from "./errors.ts";
+
+/** The reason why the client cannot use the node at an address, although a node answers there. */
+export interface Rejection {
+  readonly code: "wrong-cluster" | "unauthenticated";
+  readonly message: string;
+  /** The addresses for which the rejection holds: that of the node, and those of the other members of its cluster. */
+  readonly addresses: readonly string[];
+}
+
+/** The cluster to which a client belongs. All connections of the client share this object. */
+export class Home {
+  /** @param clusterId null until the client has met a node that belongs to a cluster */
+  constructor(public clusterId: string | null) {}
+
+  /** Check the report of the node at `address`. Returns null if the client may use the node. */
+  meet(address: string, about: About): Rejection | null {
+    if (isUndecided(about)) return null;
+    this.clusterId ??= about.clusterId;
+    if (about.clusterId === this.clusterId) return null;
+    const message =
+      `${address} belongs to the cluster with the id ${about.clusterId}, not ${this.clusterId}. ` +
+      "A client never changes its cluster. If the cluster was restored from a backup, connect anew";
+    const addresses = [address, ...about.members.map((member) => member.address)];
+    return { code: "wrong-cluster", message, addresses };
+  }
+}
+
+/** Whether a node is alone and serves no keys. It may be about to join a cluster, so its cluster id says nothing. */
+export function isUndecided({ members, refusing }: About): boolean {
+  return members.length === 1 && refusing !== null;
+}
+
+/** Returns the failure for a client that reaches no node of its cluster, if a retry cannot help; otherwise null. */
+export function lastingFailure(
+  given: readonly string[],
+  rejections: Iterable<Rejection>,
+): ClientFailure | null {
+  const all = [...rejections];
+  const rejectionAt = (address: string) => all.find(({ addresses }) => addresses.includes(address));
+  const found = given.flatMap((address) => rejectionAt(address) ?? []);
+  return 2 * found.length > given.length ? definitely(found[0]!.code, found[0]!.message) : null;
+}

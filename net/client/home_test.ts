@@ -1,0 +1,124 @@
+/** Tests that a client stays in one cluster, and that it says so when it has lost its cluster or its access. */
+
+import { assertEquals, assertMatch, assertRejects } from "../../actors/runtime/testing/assert.ts";
+import type { Simulation } from "../../actors/simulated/simulation.ts";
+import { Cluster } from "../cluster/cluster.ts";
+import { Operators } from "../http/node_routes.ts";
+import { requestWith } from "../http/testing/api.ts";
+import { addressOf, clientOf, cluster, type TestNode } from "../testing/harness.ts";
+import { Client } from "./client.ts";
+import { DenamoError } from "./errors.ts";
+
+const OTHER = "d".repeat(32);
+
+/** Make a node the only member of another cluster. */
+function estrange(node: TestNode): void {
+  Object.assign(node.facts, { clusterId: OTHER });
+  node.about = { refusing: null, members: [{ address: node.facts.address, zone: "" }] };
+}
+
+async function codeOf(simulation: Simulation, call: Promise<unknown>): Promise<string> {
+  return (await assertRejects(() => simulation.complete(call), DenamoError)).code;
+}
+
+Deno.test("a client of a cut-off node does not use a node of another cluster at a dead member's address", async () => {
+  const { simulation, nodes } = await cluster(2);
+  nodes[0]!.about = { ...nodes[0]!.about, refusing: "cut off" };
+  estrange(nodes[1]!);
+  const client = await clientOf(simulation, 1);
+  assertEquals(await codeOf(simulation, client.set("k", "v")), "unavailable");
+  assertEquals(nodes[1]!.seen, []);
+});
+
+Deno.test("connect refuses addresses of different clusters, in any order, unless the id of one is given", async () => {
+  const { simulation, nodes } = await cluster(2);
+  nodes[0]!.about = { refusing: null, members: nodes[0]!.about.members.slice(0, 1) };
+  estrange(nodes[1]!);
+  for (const numbers of [[1, 2], [2, 1]]) {
+    const error = await assertRejects(() => clientOf(simulation, ...numbers), DenamoError);
+    assertMatch(error.message, /^wrong-cluster: n\d:3001 and n\d:3001 belong to different clusters/);
+  }
+  const options = { environment: simulation.environment("c"), clusterId: OTHER };
+  const client = await simulation.complete(Client.connect([1, 2].map(addressOf), options));
+  await simulation.complete(client.get("k"));
+  assertEquals(nodes.map(({ seen }) => seen.length), [0, 1]);
+  assertEquals(await codeOf(simulation, Client.connect(addressOf(1), options)), "wrong-cluster");
+});
+
+Deno.test("a client does not follow its serving node into another cluster, but that node still answers admin", async () => {
+  const { simulation, nodes: [node] } = await cluster(1);
+  const client = await clientOf(simulation, 1);
+  await simulation.complete(client.admin("status", {}));
+  estrange(node!);
+  await simulation.runFor(1_000);
+  assertEquals(await codeOf(simulation, client.set("k", "v")), "wrong-cluster");
+  await simulation.complete(client.admin("status", {}));
+  assertEquals(node!.seen, []);
+});
+
+Deno.test("admin does not reach a node of another cluster that has taken the client's first address", async () => {
+  const { simulation, nodes } = await cluster(3);
+  const client = await clientOf(simulation, 1, 2, 3);
+  estrange(nodes[0]!);
+  assertEquals(await codeOf(simulation, client.admin("status", {})), "wrong-cluster");
+});
+
+Deno.test("a stranger at one of three addresses does not make an outage of the others a wrong-cluster", async () => {
+  const { simulation, nodes } = await cluster(3);
+  estrange(nodes[2]!);
+  const client = await clientOf(simulation, 1, 2, 3);
+  for (const name of ["n1", "n2"]) simulation.killNode(name);
+  await simulation.runFor(100);
+  assertEquals(await codeOf(simulation, client.get("k")), "connect");
+  assertEquals(nodes[2]!.seen, []);
+});
+
+Deno.test("the dashboard sends no request for a member to a node of another cluster at its address", async () => {
+  const { simulation } = await cluster(1);
+  const environment = simulation.environment("dashboard");
+  const ref = () => ({ ask: () => Promise.resolve({ clusterId: OTHER }) });
+  const operators = new Operators({ environment, log: environment.log, ref: ref as never }, () => true);
+  const asked = operators.ask({ request: requestWith({}), user: null }, "status", {}, addressOf(1));
+  await assertRejects(() => simulation.complete(asked), Error, "belongs to the cluster with the id");
+});
+
+const [OLD, NEW] = ["9f3c1b7e5a2d48c6b0e1f7a39d5c2e84", "4be07d19c8a35f62e9b1d40c7a86f3e5"].map((half) =>
+  half + [...half].reverse().join("")
+) as [string, string];
+
+function withSecrets(...secrets: string[]): Promise<Cluster> {
+  return Cluster.inProcess({ nodes: 1, node: { secrets, partitions: 4 }, client: { secrets } });
+}
+
+const SLOW = { w: 1, timeoutMs: 30_000 };
+
+Deno.test("a client with the old and the new secret, in any order, works before and after the rotation", async () => {
+  await using cluster = await withSecrets(OLD);
+  const connect = (...secrets: string[]) => Client.connect(cluster.addresses, { secrets });
+  await using oldFirst = await connect(OLD, NEW);
+  await using oldOnly = await connect(OLD);
+  await cluster.node(0).renew({ secrets: [NEW] });
+  await oldFirst.set("k", "v", SLOW);
+  assertEquals((await assertRejects(() => oldOnly.set("k", "v", SLOW), DenamoError)).code, "unauthenticated");
+  await using newFirst = await connect(NEW, OLD);
+  await cluster.node(0).renew({ secrets: [OLD] });
+  await newFirst.set("k", "v", SLOW);
+});
+
+Deno.test("a removed user fails with unauthenticated, in a running client and in connect", async () => {
+  await using cluster = await withSecrets(OLD);
+  await using root = await cluster.connect();
+  const password = NEW.slice(0, 32);
+  await root.admin("changeUser", { name: "ann", rights: { role: "write", prefixes: [] }, password });
+  const login = { user: "ann", password, authority: (await root.admin("users", {})).authority! };
+  await using ann = await Client.connect(cluster.addresses, login);
+  await ann.set("k", "v", SLOW);
+  await root.admin("changeUser", { name: "ann", rights: null, password: null });
+  const refused = await assertRejects(() => Client.connect(cluster.addresses, login), DenamoError);
+  assertEquals(refused.code, "unauthenticated");
+  cluster.node(0).crash("listener"); // close the connection now, not at the node's next check
+  const failure = await assertRejects(async () => {
+    for (;;) await ann.get("k", { r: 1, timeoutMs: 30_000 });
+  }, DenamoError);
+  assertEquals(failure.code, "unauthenticated");
+});
