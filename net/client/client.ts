@@ -1,6 +1,7 @@
 import type { GetSuccess, PutSuccess } from "../../actors/coordinator/coordinator_protocol.ts";
 import type { Listed, ListedKey, Place } from "../../actors/listing/listing_protocol.ts";
 import type { OperatorProtocol } from "../../actors/operator/operator_protocol.ts";
+import { parseAddress } from "../../actors/runtime/address.ts";
 import { decodeUtf8 } from "../../actors/runtime/bytes.ts";
 import type { AskKind, Body, Reply } from "../../actors/runtime/messages.ts";
 import { RealClock } from "../../actors/runtime/real/clock.ts";
@@ -8,12 +9,11 @@ import { RealNetwork } from "../../actors/runtime/real/network.ts";
 import { RealRandom } from "../../actors/runtime/real/random.ts";
 import { Calls } from "./calls.ts";
 import { CLIENT_CORE, type ClientSettings } from "./client_core.ts";
-import { DenamoError, type Done, resultOf } from "./errors.ts";
+import { definitely, DenamoError, type Done, resultOf } from "./errors.ts";
 import { GetResult, type Written, written } from "./found.ts";
 import {
   type Bytes,
   type CallOptions,
-  checkOptions,
   type ConnectOptions,
   type DeleteOptions,
   type GetOptions,
@@ -25,6 +25,7 @@ import {
 } from "./client_options.ts";
 import { type ItemType, storedKeyOf } from "../../actors/objects/stored_key.ts";
 import { Home } from "./home.ts";
+import { readAdminBody, readOptions, refuse } from "./read_options.ts";
 import { Items } from "./items.ts";
 import { Requests, type WriteOptions } from "./client_requests.ts";
 import { type Merge, Verbs } from "./verbs.ts";
@@ -67,12 +68,18 @@ export class Client implements AsyncDisposable {
     // A string read from an environment variable or a file may contain several addresses and end with a newline.
     const all = typeof addresses === "string"
       ? addresses.split(/[,\s]+/).filter((address) => address !== "")
+      : Array.isArray(addresses)
+      ? [...addresses]
       : addresses;
     if (!Array.isArray(all) || all.length === 0 || !all.every((address) => typeof address === "string")) {
       const needed = '"host:port", or a list of them, not';
       throw new TypeError(`a client needs the address of a node, ${needed} ${JSON.stringify(addresses)}`);
     }
-    checkOptions("connect", options);
+    const malformed = all.find((address) => parseAddress(address) === null);
+    if (malformed !== undefined) {
+      throw new DenamoError(definitely("connect", `${malformed} is not host:port`));
+    }
+    options = readOptions("connect", options);
     const { secrets = [], authority, user, password = "" } = options;
     const keys = { secrets, ...(user !== undefined && { user: { name: user, password } }) };
     const own = options.environment ??
@@ -104,7 +111,7 @@ export class Client implements AsyncDisposable {
 
   /** Read a key. */
   async get(key: Bytes, options: GetOptions = {}): Promise<GetResult> {
-    checkOptions("get", options);
+    options = readOptions("get", options);
     return new GetResult(resultOf(await this.#verbs.get(keyOf(key), options)));
   }
 
@@ -114,14 +121,14 @@ export class Client implements AsyncDisposable {
    * the write goes on, and its result is `sloppy`. A re-sent write may take effect twice before the call returns.
    */
   async set(key: Bytes, value: Bytes, options: SetOptions = {}): Promise<Written> {
-    checkOptions("set", options);
+    options = readOptions("set", options);
     const terms = { ...options, replace: true };
     return written(await this.#verbs.write(keyOf(key), toBytes(value), terms));
   }
 
   /** Delete a key. With the `context` of a read, deletes only the values that were read: a concurrent write stays. */
   async delete(key: Bytes, options: DeleteOptions = {}): Promise<Written> {
-    checkOptions("delete", options);
+    options = readOptions("delete", options);
     const terms = options.context ? options : { ...options, replace: true };
     return written(await this.#verbs.write(keyOf(key), null, terms));
   }
@@ -131,7 +138,7 @@ export class Client implements AsyncDisposable {
    * `context`. Most programs need {@link Client.set} or {@link Client.update} instead.
    */
   async put(key: Bytes, value: Bytes, options: PutOptions = {}): Promise<Written> {
-    checkOptions("put", options);
+    options = readOptions("put", options);
     return written(await this.#verbs.write(keyOf(key), toBytes(value), options));
   }
 
@@ -143,7 +150,10 @@ export class Client implements AsyncDisposable {
    * has to combine all values; `text()` returns only the youngest one. The module `./client` has an example.
    */
   async update(key: Bytes, merge: Merge, options: UpdateOptions = {}): Promise<Written> {
-    checkOptions("update", options);
+    options = readOptions("update", options);
+    if (typeof merge !== "function") {
+      refuse(`update needs a function that merges the values, not ${typeof merge}`);
+    }
     return written(await this.#verbs.update(keyOf(key), merge, options));
   }
 
@@ -154,10 +164,14 @@ export class Client implements AsyncDisposable {
    * it twice does no harm. The result has no context, because the next increment needs none.
    */
   async increment(key: Bytes, amount = 1, options: CallOptions = {}): Promise<number> {
-    checkOptions("increment", options);
-    const outcome = await this.#verbs.increment(keyOf(key), toBytes(`${amount}`), options);
+    options = readOptions("increment", options);
+    if (!Number.isFinite(amount)) {
+      refuse(`increment needs a finite number, not ${typeof amount === "number" ? amount : typeof amount}`);
+    }
+    const bytes = toBytes(key);
+    const outcome = await this.#verbs.increment(storedKeyOf(bytes), toBytes(`${amount}`), options);
     if (!outcome.ok && outcome.code === "not-a-number") {
-      const name = JSON.stringify(decodeUtf8(toBytes(key)));
+      const name = JSON.stringify(decodeUtf8(bytes));
       throw new DenamoError({
         ...outcome,
         message: `cannot add ${amount} to the key ${name}: ${outcome.message}`,
@@ -169,6 +183,7 @@ export class Client implements AsyncDisposable {
   /**
    * The items of a key: named values, sorted by name. A key can have several types of items at the same time. Redis
    * clients write the types `hash` (fields and their values), `set` (members) and `sortedSet` (members and scores).
+   * Throws a {@link DenamoError} with the code `bad-request` for any other type.
    */
   items(key: Bytes, type: ItemType = "items"): Items {
     return new Items(this.#verbs, toBytes(key), type);
@@ -180,7 +195,7 @@ export class Client implements AsyncDisposable {
    * read. It reads all keys, or all keys with the `prefix`, so use it only for exports and maintenance.
    */
   keys(options: KeysOptions = {}): AsyncIterableIterator<Uint8Array> {
-    checkOptions("keys", options);
+    options = readOptions("keys", options);
     return this.#keys(options);
   }
 
@@ -204,7 +219,7 @@ export class Client implements AsyncDisposable {
 
   /** Resolve when the node at {@link Client.address} answers. */
   async ping(options: CallOptions = {}): Promise<void> {
-    checkOptions("ping", options);
+    options = readOptions("ping", options);
     resultOf(await this.#requests.ping(options));
   }
 
@@ -214,7 +229,8 @@ export class Client implements AsyncDisposable {
     body: Body<OperatorProtocol, K>,
     options: CallOptions = {},
   ): Promise<Reply<OperatorProtocol, K>> {
-    checkOptions("admin", options);
+    options = readOptions("admin", options);
+    body = readAdminBody(kind, body);
     return resultOf(await this.#requests.admin(kind, body, options)).reply as Reply<OperatorProtocol, K>;
   }
 

@@ -1,15 +1,12 @@
 import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
 import type { ClientCore, ClientEnvironment } from "./client_core.ts";
-import { GetResult } from "./found.ts";
-import { definitely, DenamoError } from "./errors.ts";
-import { didYouMean } from "./suggest.ts";
 
 /** Bytes, or text that is sent as UTF-8. */
 export type Bytes = Uint8Array | string;
 
 /** Encodes text as UTF-8. Copies an array, because the application may change it before the request is sent. */
 export function toBytes(bytes: Bytes): Uint8Array {
-  if (bytes instanceof Uint8Array) return bytes.slice();
+  if (bytes instanceof Uint8Array) return new Uint8Array(bytes); // the `slice` of a Node Buffer does not copy
   if (typeof bytes !== "string") throw new TypeError(`expected bytes or text, not ${typeof bytes}`);
   if (!bytes.isWellFormed()) {
     throw new TypeError("the text contains a lone surrogate, so it cannot be encoded as UTF-8");
@@ -67,7 +64,7 @@ export interface GetOptions extends CallOptions {
 export interface SetOptions extends CallOptions {
   /** The value expires after this many milliseconds, from 1 to a hundred years. Default: never. */
   readonly ttlMs?: number;
-  /** When the value expires, in milliseconds since 1970. Ignored if there is a `ttlMs`. Default: never. */
+  /** When the value expires, in milliseconds since 1970. Cannot be combined with `ttlMs`. Default: never. */
   readonly expiresAtMs?: number;
   /** The media type of the value, such as `text/html`. `get` returns it. Default: none. */
   readonly contentType?: string;
@@ -121,44 +118,4 @@ export interface RangeOptions extends CallOptions {
   readonly prefix?: Bytes;
   /** The maximum number of items to return. Default: no limit. */
   readonly limit?: number;
-}
-
-const CALL: readonly (keyof CallOptions)[] = ["timeoutMs", "signal", "trace"];
-const SET: readonly (keyof SetOptions)[] = [...CALL, "ttlMs", "expiresAtMs", "contentType", "w", "sloppy"];
-
-/** The options that each method of the client accepts. */
-const KNOWN: Readonly<Record<string, readonly string[]>> = {
-  connect: [
-    "discover",
-    "clusterId",
-    "zone",
-    "secrets",
-    "user",
-    "password",
-    "authority",
-    "environment",
-    "core",
-  ],
-  get: [...CALL, "r", "sloppy"],
-  set: SET,
-  delete: [...CALL, "w", "sloppy", "context"],
-  put: [...SET, "context", "isImport"],
-  update: [...CALL, "ttlMs", "w", "sloppy", "r"],
-  keys: [...CALL, "prefix"],
-  range: [...CALL, "from", "to", "prefix", "limit"],
-};
-
-/** Throw if an option is unknown to the method `verb`, so that a misspelt option is not ignored. */
-export function checkOptions(verb: string, options: CallOptions | ConnectOptions): void {
-  const refuse = (message: string): never => {
-    throw new DenamoError(definitely("bad-request", message));
-  };
-  const known = KNOWN[verb] ?? CALL;
-  if (options instanceof GetResult && known.includes("context")) return; // the result of a read has a context
-  if (typeof options !== "object") refuse(`the options of ${verb} are an object, not ${typeof options}`);
-  for (const name in options) {
-    if (known.includes(name)) continue;
-    const hint = didYouMean(name, known) || `; it knows ${known.join(", ")}`;
-    refuse(`${verb} has no option ${name}${hint}`);
-  }
 }

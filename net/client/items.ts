@@ -4,7 +4,6 @@ import { compareBytes } from "../../actors/runtime/bytes.ts";
 import {
   type Bytes,
   type CallOptions,
-  checkOptions,
   type DeleteOptions,
   type GetOptions,
   type PutOptions,
@@ -13,6 +12,7 @@ import {
   toBytes,
 } from "./client_options.ts";
 import { type Outcome, resultOf } from "./errors.ts";
+import { readOptions, refuse } from "./read_options.ts";
 import { GetResult, type Written, written } from "./found.ts";
 import type { GetSuccess, PutSuccess } from "../../actors/coordinator/coordinator_protocol.ts";
 import type { WriteOptions } from "./client_requests.ts";
@@ -65,6 +65,9 @@ export class Items {
 
   /** @ignore */
   constructor(verbs: Verbs, key: Uint8Array, type: ItemType) {
+    if (typeof type !== "string" || !Object.hasOwn(ITEM_TYPES, type)) {
+      refuse(`items has no type ${String(type)}; it knows ${Object.keys(ITEM_TYPES).join(", ")}`);
+    }
     this.#verbs = verbs;
     this.#key = key;
     this.#type = ITEM_TYPES[type];
@@ -72,33 +75,36 @@ export class Items {
 
   /** Read an item; see `Client.get`. */
   async get(item: Bytes, options: GetOptions = {}): Promise<GetResult> {
-    checkOptions("get", options);
+    options = readOptions("get", options);
     return new GetResult(resultOf(await this.#verbs.get(this.#storedOf(item), options)));
   }
 
   /** Write the value with the name `item` under this key. It replaces earlier writes, as `Client.set` does. */
   async set(item: Bytes, value: Bytes, options: SetOptions = {}): Promise<Written> {
-    checkOptions("set", options);
+    options = readOptions("set", options);
     const terms = { ...options, replace: true };
     return written(await this.#verbs.write(this.#storedOf(item), toBytes(value), terms));
   }
 
   /** Write an item and resolve siblings yourself; see `Client.put`. */
   async put(item: Bytes, value: Bytes, options: PutOptions = {}): Promise<Written> {
-    checkOptions("put", options);
+    options = readOptions("put", options);
     return written(await this.#verbs.write(this.#storedOf(item), toBytes(value), options));
   }
 
   /** Delete an item; see `Client.delete`. */
   async delete(item: Bytes, options: DeleteOptions = {}): Promise<Written> {
-    checkOptions("delete", options);
+    options = readOptions("delete", options);
     const terms = options.context ? options : { ...options, replace: true };
     return written(await this.#verbs.write(this.#storedOf(item), null, terms));
   }
 
   /** List items by name. An item that exists during the whole loop is returned exactly once. */
-  async *range(options: RangeOptions = {}): AsyncIterableIterator<Item> {
-    checkOptions("range", options);
+  range(options: RangeOptions = {}): AsyncIterableIterator<Item> {
+    return this.#range(readOptions("range", options));
+  }
+
+  async *#range(options: RangeOptions): AsyncIterableIterator<Item> {
     const { prefix = "", limit = Infinity, ...rest } = options;
     const begin = toBytes(prefix);
     const [from, to] = [toBytes(options.from ?? ""), options.to === undefined ? null : toBytes(options.to)];

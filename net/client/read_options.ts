@@ -1,0 +1,159 @@
+/**
+ * Checks and copies the options that an application passes to the client. JavaScript callers have no compiler, so a
+ * misspelt name or a value of the wrong type must be refused here. A call may wait before it is sent, so it works on a
+ * copy that the application cannot change. `validate.ts` checks the ranges that nodes check too.
+ */
+
+import type { OperatorProtocol } from "../../actors/operator/operator_protocol.ts";
+import { LIMITS } from "../../actors/runtime/limits.ts";
+import type { AskKind } from "../../actors/runtime/messages.ts";
+import { flag, hexId, integer, list, nullable, type Shape, ShapeError } from "../../actors/runtime/shape.ts";
+import { ADMIN_REQUESTS } from "../wire/messages/admin.ts";
+import {
+  type Bytes,
+  type CallOptions,
+  type ConnectOptions,
+  type DeleteOptions,
+  type GetOptions,
+  type KeysOptions,
+  type PutOptions,
+  type RangeOptions,
+  type SetOptions,
+  toBytes,
+  type UpdateOptions,
+} from "./client_options.ts";
+import { definitely, DenamoError } from "./errors.ts";
+import { GetResult } from "./found.ts";
+import { didYouMean } from "./suggest.ts";
+
+/** Throw the error of a call whose arguments are wrong. */
+export function refuse(message: string): never {
+  throw new DenamoError(definitely("bad-request", message));
+}
+
+/** A shape that accepts the values for which `isRight` is true. */
+function satisfying<T>(expected: string, isRight: (value: unknown) => boolean): Shape<T> {
+  return (value, path) => {
+    if (isRight(value)) return value as T;
+    throw new ShapeError(path, expected, value);
+  };
+}
+
+const isText = (value: unknown) => typeof value === "string" && value.isWellFormed();
+const hasMembers = (...names: string[]) => (value: unknown) =>
+  typeof value === "object" && value !== null && names.every((name) => name in value);
+
+const number = satisfying<number>("a number", (value) => typeof value === "number");
+const text = satisfying<string>("text without lone surrogates", isText);
+const someBytes = satisfying<Bytes>(
+  "bytes, or text without lone surrogates",
+  (value) => value instanceof Uint8Array || isText(value),
+);
+const someContext = satisfying<Uint8Array>("the bytes of a context", (value) => value instanceof Uint8Array);
+const bytes: Shape<Uint8Array> = (value, path) => toBytes(someBytes(value, path));
+const context = nullable((value, path) => toBytes(someContext(value, path)));
+
+/** One shape for each option, so that the compiler reports an option that has none. */
+type Shapes<Options> = { readonly [Name in keyof Options]-?: Shape<Options[Name]> };
+
+const CALL: Shapes<CallOptions> = {
+  timeoutMs: satisfying(
+    `a number of at most ${LIMITS.deadlineMs}`,
+    (value) => typeof value === "number" && !(value > LIMITS.deadlineMs),
+  ),
+  signal: satisfying("an AbortSignal", hasMembers("aborted", "addEventListener", "removeEventListener")),
+  trace: text,
+};
+const SET: Shapes<SetOptions> = {
+  ...CALL,
+  ttlMs: number,
+  expiresAtMs: number,
+  contentType: text,
+  w: number,
+  sloppy: flag,
+};
+
+/** The options that each method of the client accepts. */
+const KNOWN = {
+  connect: {
+    discover: flag,
+    clusterId: hexId(16),
+    zone: text,
+    secrets: list(text, Infinity),
+    user: text,
+    password: text,
+    authority: text,
+    environment: satisfying(
+      "a clock, a network and random numbers",
+      hasMembers("clock", "network", "random"),
+    ),
+    core: satisfying("an object", hasMembers()),
+  } satisfies Shapes<ConnectOptions>,
+  get: { ...CALL, r: number, sloppy: flag } satisfies Shapes<GetOptions>,
+  set: SET,
+  delete: { ...CALL, w: number, sloppy: flag, context } satisfies Shapes<DeleteOptions>,
+  put: { ...SET, context, isImport: flag } satisfies Shapes<PutOptions>,
+  update: { ...CALL, ttlMs: nullable(number), w: number, sloppy: flag, r: number } satisfies Shapes<
+    UpdateOptions
+  >,
+  keys: { ...CALL, prefix: bytes } satisfies Shapes<KeysOptions>,
+  range: {
+    ...CALL,
+    from: bytes,
+    to: bytes,
+    prefix: bytes,
+    limit: (value, path) => value === Infinity ? value : integer(0)(value, path),
+  } satisfies Shapes<RangeOptions>,
+  increment: CALL,
+  ping: CALL,
+  admin: CALL,
+};
+
+/** Returns a copy of the options of the method `verb`, without undefined ones. Throws if one cannot be honoured. */
+export function readOptions<T extends object>(verb: keyof typeof KNOWN, options: T): T {
+  const known: Readonly<Record<string, Shape<unknown>>> = KNOWN[verb];
+  if (options instanceof GetResult && "context" in known) return { context: toBytes(options.context) } as T;
+  // A promise, a map or a signal has no fields to enumerate, so it would pass for empty options.
+  const kind = Object.prototype.toString.call(options).slice("[object ".length, -1);
+  if (kind !== "Object") refuse(`the options of ${verb} are an object, not ${kind.toLowerCase()}`);
+  for (const name in options) if (!Object.hasOwn(known, name)) refuseName(verb, "option", name, known);
+  const copy: Record<string, unknown> = {};
+  for (const name in known) {
+    const value = options[name as keyof T];
+    if (value !== undefined) copy[name] = checked(verb, known[name]!, value, name);
+  }
+  const conflict = conflictIn(copy);
+  return conflict === null ? copy as T : refuse(`${verb}: ${conflict}`);
+}
+
+/** Returns why one of these options would be ignored because of the others; null if none would. */
+function conflictIn(options: SetOptions & ConnectOptions): string | null {
+  const { ttlMs, expiresAtMs, user, password, authority, secrets = [] } = options;
+  if (ttlMs !== undefined && expiresAtMs !== undefined) return "give ttlMs or expiresAtMs, not both";
+  if (user !== undefined) return secrets.length > 0 ? "give secrets or a user, not both" : null;
+  return (password ?? authority) === undefined ? null : "password and authority need a user";
+}
+
+/** Returns a copy of the body of an administrative request. Throws if the node would ignore one of its fields. */
+export function readAdminBody<T>(kind: AskKind<OperatorProtocol>, body: T): T {
+  if (!Object.hasOwn(ADMIN_REQUESTS, kind)) refuseName("admin", "request", String(kind), ADMIN_REQUESTS);
+  const known = checked<object>(kind, ADMIN_REQUESTS[kind].body, body, "");
+  for (const [name, value] of Object.entries(body as object)) {
+    if (value !== undefined && !Object.hasOwn(known, name)) refuse(`${kind} has no field ${name}`);
+  }
+  return structuredClone(known) as T;
+}
+
+function checked<T>(verb: string, expected: Shape<T>, value: unknown, path: string): T {
+  try {
+    return expected(value, path);
+  } catch (error) {
+    if (error instanceof ShapeError) refuse(`${verb}: ${error.message}`);
+    throw error;
+  }
+}
+
+function refuseName(verb: string, noun: string, name: string, known: object): never {
+  const names = Object.keys(known);
+  refuse(`${verb} has no ${noun} ${name}${didYouMean(name, names) || `; it knows ${names.join(", ")}`}`);
+}

@@ -1,0 +1,113 @@
+/** Tests that the client copies its arguments, and refuses those that it cannot honour. */
+
+import { Buffer } from "node:buffer";
+import { decodeUtf8 } from "../../actors/runtime/bytes.ts";
+import { assertEquals, assertMatch, assertRejects } from "../../actors/runtime/testing/assert.ts";
+import { Cluster } from "../cluster/cluster.ts";
+import { clientOf, cluster } from "../testing/harness.ts";
+import { Client } from "./client.ts";
+import { DenamoError } from "./errors.ts";
+
+async function withClient(task: (client: Client) => Promise<void>): Promise<void> {
+  const node = { partitions: 4, quorum: { n: 1, r: 1, w: 1 }, storage: { engine: "memory" } } as const;
+  await using cluster = await Cluster.inProcess({ nodes: 1, seed: 1, node });
+  await cluster.run(async () => await task(await cluster.connect()));
+}
+
+async function keysOf(keys: AsyncIterable<Uint8Array>): Promise<string[]> {
+  return (await Array.fromAsync(keys, decodeUtf8)).sort();
+}
+
+Deno.test("a range with a Node Buffer as its prefix finds the items, and does not change the Buffer", () =>
+  withClient(async (client) => {
+    const items = client.items("k");
+    for (const name of ["a1", "a2", "b1"]) await items.set(name, "v");
+    const prefix = Buffer.from("a");
+    const names = await Array.fromAsync(items.range({ prefix }), ({ item }) => decodeUtf8(item));
+    assertEquals([names, prefix.toString()], [["a1", "a2"], "a"]);
+  }));
+
+Deno.test("calls with one refilled Node Buffer write and delete the keys that it held at each call", () =>
+  withClient(async (client) => {
+    const buffer = Buffer.alloc(1);
+    await Promise.all(["a", "b", "c"].map((key) => client.set(buffer.fill(key), buffer)));
+    const deleting = client.delete(buffer.fill("a"));
+    buffer.fill("b");
+    await deleting;
+    assertEquals(await keysOf(client.keys()), ["b", "c"]);
+    assertEquals((await client.get("b")).text(), "b");
+  }));
+
+Deno.test("a change of the options, the context or the prefix after a call does not change the call", () =>
+  withClient(async (client) => {
+    const { context } = await client.set("a", "old");
+    const options = { context, contentType: "text/plain" };
+    const putting = client.put("a", "new", options);
+    context.fill(0);
+    options.contentType = "text/html";
+    await putting;
+    const found = await client.get("a");
+    assertEquals([found.texts(), found.contentTypes], [["new"], ["text/plain"]]);
+    await client.items("b").set("a", "v");
+    const prefix = Uint8Array.of(0x61);
+    const [keys, items] = [client.keys({ prefix }), client.items("b").range({ prefix })];
+    prefix[0] = 0x62;
+    assertEquals([await keysOf(keys), (await Array.fromAsync(items)).length], [["a"], 1]);
+  }));
+
+Deno.test("increment adds numbers that JavaScript writes with an exponent", () =>
+  withClient(async (client) => {
+    assertEquals(await client.increment("small", 1e-7), 1e-7);
+    assertEquals(await client.increment("zero", -0), 0);
+  }));
+
+/** Passes a value of the wrong type, as a JavaScript program may. */
+const wrong = (value: unknown) => value as never;
+
+const REFUSED: Readonly<Record<string, readonly [(client: Client) => unknown, RegExp]>> = {
+  "an unknown type of items": [(c) => c.items("k", wrong("zset")), /no type zset; it knows .*sortedSet/],
+  "a method of objects as the type of items": [(c) => c.items("k", wrong("toString")), /no type toString/],
+  "text as sloppy": [(c) => c.set("k", "v", wrong({ sloppy: "false" })), /sloppy: expected true or false/],
+  "text as timeoutMs": [(c) => c.get("k", wrong({ timeoutMs: "50" })), /timeoutMs: expected a number/],
+  "a timeoutMs above the limit": [(c) => c.get("k", { timeoutMs: 60_001 }), /at most 60000/],
+  "empty text as a context": [(c) => c.delete("k", wrong({ context: "" })), /context: expected/],
+  "a list as a context": [(c) => c.put("k", "v", wrong({ context: [1] })), /context: expected/],
+  "a read that was not awaited": [(c) => c.delete("k", wrong(Promise.resolve())), /an object, not promise/],
+  "null as the options": [(c) => c.set("k", "v", wrong(null)), /an object, not null/],
+  "a controller as the signal": [(c) => c.get("k", wrong({ signal: new AbortController() })), /AbortSignal/],
+  "ttlMs with expiresAtMs": [(c) => c.set("k", "v", { ttlMs: 1, expiresAtMs: 1 }), /not both/],
+  "NaN as a limit": [(c) => c.items("k").range({ limit: NaN }).next(), /limit: expected a whole number/],
+  "a negative limit": [(c) => c.items("k").range({ limit: -1 }).next(), /limit: expected a whole number/],
+  "a fraction as a limit": [
+    (c) => c.items("k").range({ limit: 1.5 }).next(),
+    /limit: expected a whole number/,
+  ],
+  "NaN as an amount": [(c) => c.increment("k", NaN), /finite number, not NaN/],
+  "options in place of an amount": [(c) => c.increment("k", wrong({ timeoutMs: 1 })), /not object/],
+  "a value in place of merge": [(c) => c.update("k", wrong("v")), /needs a function/],
+  "a misspelt request": [(c) => c.admin(wrong("staus"), wrong({})), /did you mean status/],
+  "a misspelt field of a request": [(c) => c.admin("leave", wrong({ epoc: 1 })), /leave has no field epoc/],
+  "text as discover": [() => Client.connect("a:1", wrong({ discover: "no" })), /discover: expected/],
+  "one text as the secrets": [
+    () => Client.connect("a:1", wrong({ secrets: "" })),
+    /secrets: expected a list/,
+  ],
+  "a password without a user": [() => Client.connect("a:1", { password: "p" }), /need a user/],
+  "a user with secrets": [() => Client.connect("a:1", { user: "u", secrets: ["s"] }), /not both/],
+};
+
+for (const [name, [call, message]] of Object.entries(REFUSED)) {
+  Deno.test(`the client refuses ${name}, and sends nothing`, async () => {
+    const { simulation, nodes: [node] } = await cluster(1);
+    const client = await clientOf(simulation, 1);
+    const error = await assertRejects(() => simulation.complete(Promise.try(call, client)), DenamoError);
+    assertEquals([error.code, error.definite, node!.seen], ["bad-request", true, []]);
+    assertMatch(error.message, message);
+  });
+}
+
+Deno.test("connect refuses an address without a port, even if another address works", async () => {
+  const { simulation } = await cluster(1);
+  const connecting = Client.connect("n1:3001,n2", { environment: simulation.environment("c") });
+  await assertRejects(() => simulation.complete(connecting), DenamoError, "n2 is not host:port");
+});
