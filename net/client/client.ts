@@ -231,6 +231,7 @@ export class Client implements AsyncDisposable {
   ): Promise<Reply<OperatorProtocol, K>> {
     options = readOptions("admin", options);
     body = readAdminBody(kind, body);
+    if (kind === "join" || kind === "replace") this.#home.onJoin();
     return resultOf(await this.#requests.admin(kind, body, options)).reply as Reply<OperatorProtocol, K>;
   }
 

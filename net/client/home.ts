@@ -5,11 +5,15 @@
  * nothing: a cluster that is restored for a trial still lists the addresses of production, and a node of any cluster
  * may get the address of a dead member. So the client compares the cluster id in every handshake.
  *
+ * Only the application can move a client: if it tells the client's single, empty node to join a cluster, the client goes
+ * with that node. Other clients of the node do not.
+ *
  * A stranger at one address is no reason to give up, because the client's own nodes may only be restarting. The client
  * fails with `wrong-cluster` only if strangers hold most of the addresses that the application gave it.
  */
 
 import type { About } from "../../actors/gossiper/facts.ts";
+import type { NodeId } from "../../actors/objects/ids.ts";
 import { type ClientFailure, definitely } from "./errors.ts";
 
 /** The reason why the client cannot use the node at an address, although a node answers there. */
@@ -22,14 +26,30 @@ export interface Rejection {
 
 /** The cluster to which a client belongs. All connections of the client share this object. */
 export class Home {
+  /** The id of the only member of the client's cluster; null if there are more. */
+  #onlyMember: NodeId | null = null;
+  /** The id of the node that this client has told to join a cluster. */
+  #joiner: NodeId | null = null;
+
   /** @param clusterId null until the client has met a node that belongs to a cluster */
   constructor(public clusterId: string | null) {}
 
+  /** Call this before the client tells its node to join a cluster. */
+  onJoin(): void {
+    this.#joiner = this.#onlyMember;
+  }
+
   /** Check the report of the node at `address`. Returns null if the client may use the node. */
-  meet(address: string, about: About): Rejection | null {
+  meet(address: string, node: NodeId, about: About): Rejection | null {
     if (isUndecided(about)) return null;
     this.clusterId ??= about.clusterId;
-    if (about.clusterId === this.clusterId) return null;
+    if (node === this.#joiner && about.members.length > 1) {
+      [this.clusterId, this.#joiner] = [about.clusterId, null];
+    }
+    if (about.clusterId === this.clusterId) {
+      this.#onlyMember = about.members.length === 1 ? node : null;
+      return null;
+    }
     const message =
       `${address} belongs to the cluster with the id ${about.clusterId}, not ${this.clusterId}. ` +
       "A client never changes its cluster. If the cluster was restored from a backup, connect anew";

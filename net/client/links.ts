@@ -304,8 +304,8 @@ export class Links {
   }
 
   /** Store what a node reports about its cluster. Returns why the client cannot use the node; null if it can. */
-  #learn({ address, about }: Link): string | null {
-    const rejection = this.settings.home.meet(address, about);
+  #learn({ address, node, about }: Link): string | null {
+    const rejection = this.settings.home.meet(address, node.nodeId, about);
     this.#noteRejection(address, rejection);
     if (rejection !== null) return rejection.message;
     if (about.refusing === null || this.#members.length === 0 && !isUndecided(about)) {
@@ -334,13 +334,11 @@ export class Links {
 
   #onFrame(link: Link, frame: Frame): void {
     if (frame.message !== ABOUT.number) return this.calls.onAnswer(link, frame);
-    const { clusterId } = this.settings.home;
-    const wasHome = link.about.clusterId === clusterId;
+    const wasHome = link.about.clusterId === this.settings.home.clusterId;
     link.about = readMessage(ABOUT, frame);
-    // The client keeps the connection to its own node if that node joins a cluster, so that the request to join gets
-    // its answer.
-    link.hasMoved ||= wasHome && link.about.clusterId !== clusterId;
     const problem = this.#learn(link);
+    // If the client's own node joins a cluster, the connection stays open, so that an operator can go on watching it.
+    link.hasMoved = problem !== null && (wasHome || link.hasMoved);
     if (problem !== null && !link.hasMoved) link.channel.close(problem);
     this.calls.onChange();
   }

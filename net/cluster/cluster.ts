@@ -335,6 +335,7 @@ export class Cluster implements AsyncDisposable {
     this.#isSeeded = this.#machines.some(({ moves }) => moves > 0);
     for (const machine of this.#machines.filter(({ isEnded, isRemoved }) => isEnded && !isRemoved)) {
       if (this.#nemesis === null) await this.start(machine.index);
+      else if (machine.isServing) machine.kill(false); // the node has stopped, but its process has not ended
       else machine.isWanted = true;
     }
     const recovery = new Recovery(

@@ -307,7 +307,7 @@ Deno.test("a client of a trial node that is cut off writes nothing to production
     await restore(environment, { backup: BACKUP, path: "data", wholeCluster: true }, () => {});
     const storage = { engine: "memory", path: "data", reserveBytes: 0 } as const;
     const trial = await Node.start({ logLevel: "silent", partitions: 16, storage, port: 5001 }, environment);
-    await stage.sleep(20_000);
+    await stage.sleep(60_000);
     const tester = await Client.connect(trial.address, { environment: world.environment("guest") });
     const calls = [tester.set("changed", "trial"), tester.delete("deleted")];
     for (const { code } of await Promise.all(calls.map(failureOf))) assertEquals(code, "unavailable");

@@ -26,7 +26,11 @@ Deno.test("a client does not fail over to a node of another cluster", () =>
     const options = { logLevel: "silent", port: 4001, storage: { path: "data", reserveBytes: 0 } } as const;
     const stranger = await Node.start(options, world.environment("stranger"));
     const environment = world.environment("alice");
-    const client = await Client.connect([cluster.node(0).address, stranger.address], { environment });
+    const { clusterId } = await cluster.connect();
+    const client = await Client.connect([cluster.node(0).address, stranger.address], {
+      environment,
+      clusterId,
+    });
     await client.put("k", "v");
     cluster.kill(0);
     await failureOf(client.get("k", { timeoutMs: 3_000 }));
