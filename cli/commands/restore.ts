@@ -9,7 +9,7 @@ import { onFiles, showDamage } from "./storage.ts";
 type Restored = Restoration & { readonly path: string };
 
 const CONNECT_ANEW =
-  "the restored nodes are a new cluster: applications fail with wrong-cluster until they connect anew, so restart them\n";
+  "this is a new cluster: applications fail with wrong-cluster until they connect anew, so restart them\n";
 
 export const restore = command({
   name: "restore",

@@ -58,11 +58,9 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Connect to a cluster. `addresses` has the addresses (`host:port`) of some members, as a list or as a text with
-   * commas. The client finds the other members itself, and turns to another node if one fails. Its connections keep the
-   * process alive: write `await using`, or call `close`. Rejects with code `connect` if no node can be reached, with
-   * `wrong-cluster` if the addresses lead to different clusters, and with `unauthenticated` if the nodes do not accept
-   * the user or the secrets. The client never changes its cluster: after a restore, connect anew.
+   * Connect to a cluster. `addresses` has `host:port` of some members, as a list or as a text with commas. The client
+   * finds the others, and never changes its cluster. Its connections keep the process alive: write `await using`, or
+   * call `close`. Rejects with the code `connect` (no node answers), `wrong-cluster` or `unauthenticated`.
    */
   static async connect(addresses: string | readonly string[], options: ConnectOptions = {}): Promise<Client> {
     // A string read from an environment variable or a file may contain several addresses and end with a newline.
@@ -104,7 +102,7 @@ export class Client implements AsyncDisposable {
     return new Client(all, calls, settings);
   }
 
-  /** The id of the client's cluster. Undefined while the client has met only nodes that are about to join one. */
+  /** The id of the client's cluster. Undefined while its only node is still joining one. */
   get clusterId(): string | undefined {
     return this.#home.clusterId ?? undefined;
   }
@@ -158,10 +156,9 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Add a number to a key, and return the new number. A missing key counts as 0, and `amount` may be negative or a
-   * fraction. No concurrent increment is lost. But while nodes cannot reach each other, two calls may return the same
-   * sum. If the call fails and its `definite` is false, the amount may have been added: repeat the call only if adding
-   * it twice does no harm. The result has no context, because the next increment needs none.
+   * Add a finite number to a key, and return the sum. A missing key counts as 0. No concurrent increment is lost. But
+   * while nodes cannot reach each other, two calls may return the same sum. If the call fails and its `definite` is
+   * false, the amount may have been added: repeat the call only if adding it twice does no harm.
    */
   async increment(key: Bytes, amount = 1, options: CallOptions = {}): Promise<number> {
     options = readOptions("increment", options);
@@ -182,8 +179,7 @@ export class Client implements AsyncDisposable {
 
   /**
    * The items of a key: named values, sorted by name. A key can have several types of items at the same time. Redis
-   * clients write the types `hash` (fields and their values), `set` (members) and `sortedSet` (members and scores).
-   * Throws a {@link DenamoError} with the code `bad-request` for any other type.
+   * clients write the types `hash` (fields), `set` (members) and `sortedSet` (scores). Throws for an unknown type.
    */
   items(key: Bytes, type: ItemType = "items"): Items {
     return new Items(this.#verbs, toBytes(key), type);

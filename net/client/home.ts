@@ -5,8 +5,8 @@
  * nothing: a cluster that is restored for a trial still lists the addresses of production, and a node of any cluster
  * may get the address of a dead member. So the client compares the cluster id in every handshake.
  *
- * Only the application can move a client: if it tells the client's single, empty node to join a cluster, the client goes
- * with that node. Other clients of the node do not.
+ * Only the application can move a client. If it tells the client's single, empty node to join a cluster, the client
+ * goes with that node. Other clients of the node do not.
  *
  * A stranger at one address is no reason to give up, because the client's own nodes may only be restarting. The client
  * fails with `wrong-cluster` only if strangers hold most of the addresses that the application gave it.

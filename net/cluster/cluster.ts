@@ -244,10 +244,9 @@ export class Cluster implements AsyncDisposable {
   }
 
   /**
-   * Run a task with the cluster and return its result. In a simulation, time passes only during this call, and the
-   * configured faults are injected until the task calls {@link Cluster.heal}. The task may wait only for things that
-   * happen in the simulation. It may take at most `limitMs` (default: an hour), not counting sleeps of a minute or
-   * longer. If it fails, the message of the error also names the seed and the latest faults.
+   * Run a task and return its result. In a simulation, time passes only during this call, and faults happen until the
+   * task calls `heal`. The task may wait only for simulated things, and take at most `limitMs` (default: an hour), not
+   * counting sleeps of a minute or longer. If it fails, the error also names the seed and the latest faults.
    */
   async run<T>(task: () => Promise<T>, { limitMs = RUN_LIMIT_MS }: { limitMs?: number } = {}): Promise<T> {
     if (this.simulation === null) return await task();
@@ -309,6 +308,9 @@ export class Cluster implements AsyncDisposable {
   /** Wait. In a simulation, this works only within {@link Cluster.run}, and takes simulated time. */
   async sleep(ms: number): Promise<void> {
     this.#mustRun("sleep");
+    if (typeof ms !== "number" || Number.isNaN(ms)) {
+      throw new RangeError(`sleep: expected milliseconds, not ${ms}`);
+    }
     const { clock } = this.simulation?.environment(SLEEPER) ?? this.#environment(0);
     if (ms >= LONG_SLEEP_MS) this.#longSleepsMs += ms;
     await sleep(clock, ms);
@@ -321,9 +323,8 @@ export class Cluster implements AsyncDisposable {
   }
 
   /**
-   * End all faults, and start the nodes that are down, also those that {@link Cluster.kill} or {@link Cluster.stop} has
-   * ended. Call this within {@link Cluster.run}. Resolves when every member serves. If that takes more than a minute,
-   * rejects with the state of each node.
+   * End all faults, and start the nodes that are down, also after `kill` or `stop`. Call this within `run`. Resolves
+   * when every member serves. If that takes more than a minute, rejects with the state of each node.
    */
   async heal(): Promise<void> {
     this.#mustRun("heal");

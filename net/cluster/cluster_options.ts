@@ -3,6 +3,7 @@ import { type Fault, FAULT_KINDS, type FaultKind, faultShape } from "../../actor
 import type { SeenMessage } from "../../actors/simulated/wires.ts";
 import type { LogLine } from "../../actors/simulated/simulation.ts";
 import type { ConnectOptions } from "../client/client_options.ts";
+import { didYouMean } from "../client/suggest.ts";
 import type { NodeOptions } from "../node.ts";
 
 /** Options of `Cluster.inProcess`. */
@@ -33,7 +34,29 @@ export interface ClusterOptions {
 /** The upper limit for the start time of a fault and for its duration: one simulated day. */
 const MOST_MS = 24 * 3_600_000;
 
-export function validateOptions({ nodes = 3, machines = nodes, seed, faults }: ClusterOptions): void {
+const NAMES = Object.keys(
+  {
+    nodes: 0,
+    seed: 0,
+    faults: 0,
+    machines: 0,
+    node: 0,
+    cores: 0,
+    client: 0,
+    onLog: 0,
+    onMessage: 0,
+  } satisfies Record<keyof ClusterOptions, 0>,
+);
+
+export function validateOptions(options: ClusterOptions): void {
+  const unknown = Object.keys(options).find((name) => !NAMES.includes(name));
+  if (unknown !== undefined) {
+    throw new TypeError(`a cluster has no option ${unknown}${didYouMean(unknown, NAMES)}`);
+  }
+  const { nodes = 3, machines = nodes, seed, faults, node = {} } = options;
+  if (typeof node !== "object") {
+    throw new TypeError("node: expected the options of a node; did you mean nodes?");
+  }
   const counts = { nodes, machines, seed: seed ?? 0 };
   for (const [name, count] of Object.entries(counts)) {
     if (!Number.isSafeInteger(count) || count < 0) {

@@ -227,3 +227,11 @@ Deno.test("heal starts the nodes that kill and stop have ended, in a simulation 
   await real.heal();
   assertEquals(real.nodes.length, 1);
 });
+
+Deno.test("a misspelt option of a cluster is refused, so that a test does not pass without its faults", async () => {
+  const start = (options: object) => Cluster.inProcess({ seed: 1, nodes: 1, ...options });
+  await assertRejects(() => start({ fault: ["loss"] }), TypeError, "no option fault; did you mean faults?");
+  await assertRejects(() => start({ node: 5 }), TypeError, "did you mean nodes?");
+  await using cluster = await start({});
+  await assertRejects(() => cluster.run(() => cluster.sleep(NaN)), RangeError, "expected milliseconds");
+});

@@ -224,8 +224,8 @@ Deno.test("if a write to a node races with its join, the node and the cluster ag
       );
       assertEquals(await members(client), outcome.ok ? 3 : 1);
       // The node accepts writes again, whether it has joined or not.
-      await until(() => writer.put("l", "v", { timeoutMs: 1_000 }).then(() => true, () => false));
-      if (put === "ok") assertEquals((await writer.get("k")).texts(), ["v"]);
+      await until(() => client.put("l", "v", { timeoutMs: 1_000 }).then(() => true, () => false));
+      if (put === "ok") assertEquals((await client.get("k")).texts(), ["v"]);
     });
   }
 });
