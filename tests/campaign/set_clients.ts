@@ -63,7 +63,7 @@ export class SetClients {
       } catch (error) {
         if (!(error instanceof DenamoError)) throw error;
         this.requests.failed++;
-        if (error.code === "connect" || error.code === "dead") {
+        if (["connect", "dead", "wrong-cluster"].includes(error.code)) {
           await client?.close().catch(() => {});
           client = null;
         }

@@ -93,8 +93,12 @@ Deno.test("a member whose disk is rolled back to before its join rejoins its clu
     const member = await cluster.connect();
     await until(() => member.put("k", "v", { w: 3 }).then(() => true, () => false));
     await restart(alone);
+    await until(async () => {
+      await using client = await reach();
+      const { state, members } = await client.admin("status", {});
+      return state === "serving" && members === 3;
+    });
     const again = await reach();
-    await until(async () => (await again.admin("status", {})).state === "serving");
     const read = () => again.get("k", { r: 3 }).then((got) => got.texts(), () => null);
     await until(async () => (await read()) !== null);
     assertEquals(await read(), ["v"]);
