@@ -8,6 +8,7 @@
  */
 
 import { CONFLICT_POLICIES } from "../actors/objects/conflicts.ts";
+import { shellWord } from "../actors/runtime/shell_word.ts";
 import { LIMITS } from "../actors/runtime/limits.ts";
 import { DEFAULT_ENGINE, ENGINES } from "../storage/engines.ts";
 import { defaulted, type Flag, type Flags, optional } from "./flags.ts";
@@ -168,10 +169,25 @@ export function asTyped(values: Readonly<Record<string, unknown>>): string {
     .filter((name) => values[name] !== undefined)
     .map((name) => {
       const text = String(values[name]); // a list becomes text with commas
-      const quoted = /^[\w.,:/@%+=-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
+      const quoted = shellWord(text);
       return name === "port" ? ` -p ${quoted}` : ` --${name} ${quoted}`;
     })
     .join("");
+}
+
+/**
+ * Returns the settings that differ from the defaults, as flags that work in any directory. The address of the trace
+ * collector is left out, because it may contain a password.
+ */
+export function changedFlags(config: Config, absolute: (path: string) => string): Record<string, string> {
+  const changed = PATHS.filter((path) =>
+    !path.startsWith("tracing.") && String(config[path]) !== String(FIELDS[path].absent!.value)
+  );
+  return Object.fromEntries(changed.map((path) => {
+    const text = String(config[path]);
+    const isPath = ["FILE", kind.directory.placeholder].includes(FIELDS[path].kind.placeholder);
+    return [flagName(path), isPath ? absolute(text) : text];
+  }));
 }
 
 /** The environment variable that holds the cluster's secret. The alternative, `DENAMO_SECRET_PATH`, names a file. */

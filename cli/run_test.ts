@@ -384,6 +384,7 @@ Deno.test("server: without configuration it starts a single node, and a signal s
     conflicts: "siblings",
     heartbeat: { fanout: 2, interval: 500 },
     storage: { path: "./denamo-data/3001", sync: "always", persist: true, reserveBytes: 72 * 1024 * 1024 },
+    flags: {},
     logLevel: "info",
     logFormat: "text",
     secrets: [],

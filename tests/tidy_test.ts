@@ -54,6 +54,7 @@ const PURE = new Set([
     "byte_reader",
     "byte_writer",
     "shape",
+    "shell_word",
     "slab",
   ]
     .map((name) => `actors/runtime/${name}.ts`),

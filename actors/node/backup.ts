@@ -32,7 +32,7 @@ export interface BackupSource {
   readonly journal: NodeJournal;
   /** Copies the node's store. Resolves to the statistics that the store had when the copy began. */
   copyStore(directory: string, onProgress: OnProgress): Promise<EngineStats>;
-  describe(): Pick<BackupManifest, "denamo" | "node" | "address" | "cluster">;
+  describe(): Pick<BackupManifest, "denamo" | "node" | "address" | "cluster" | "flags">;
 }
 
 const SNAPSHOT = "snapshot";

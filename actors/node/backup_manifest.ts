@@ -25,6 +25,7 @@ const manifest = record({
   address: text(SHORT),
   cluster: text(SHORT),
   directory: optional(text(SHORT, 1)),
+  flags: optional(list(record({ name: text(SHORT, 1), value: text(16 * SHORT) }), SHORT)),
   engine: oneOf(...ENGINES),
   keys: integer(0),
   files: list(record({ path: text(SHORT, 1), sizeBytes: integer(0) }), MOST_FILES),

@@ -77,6 +77,11 @@ export interface NodeOptions {
   readonly logLevel?: "debug" | "info" | "warn" | "error" | "silent";
   /** The format of the log on standard error. If absent, the application's own LogTape configuration decides. */
   readonly logFormat?: "text" | "json";
+  /**
+   * These options as flags of `denamo server`, such as `{ "secret-path": "/etc/denamo/cluster.secret" }`. They change
+   * nothing: the node only repeats them in the commands that it advises, which every user can read. Default none.
+   */
+  readonly flags?: Readonly<Record<string, string>>;
 }
 
 /** The options of the HTTP port: its address, its certificate, and who may read the metrics. */
@@ -148,6 +153,7 @@ export function settingsOf(options: NodeOptions) {
     sync,
     persist,
     reserveBytes,
+    flags: options.flags ?? {},
   };
 }
 

@@ -20,6 +20,7 @@ import { processFigures } from "../runtime/real/process.ts";
 import type { NODE_CORES } from "./cores.ts";
 import { depart, end, type NodeState, REMOVED } from "./state.ts";
 import type { OperatorOptions } from "../operator/options.ts";
+import { ownFlags } from "../operator/server_command.ts";
 import * as passwords from "../runtime/real/passwords.ts";
 import { Tracer } from "../runtime/tracing.ts";
 import { EngineError } from "../../storage/engine.ts";
@@ -210,6 +211,7 @@ function operatorOf(materials: Materials, { dashboard, others, status }: Outside
     addresses,
     member,
     directory,
+    flags: settings.flags,
     conflicts,
     budget,
     asked: askedOf(journal),
@@ -233,7 +235,14 @@ function backupSourceOf({ settings, env, journal, state, system }: Materials): B
     },
     describe: () => {
       const { nodeId: node, address, cluster } = state.facts;
-      return { denamo: VERSION, node, address, cluster };
+      const own = Object.entries(ownFlags({ address, flags: settings.flags }));
+      return {
+        denamo: VERSION,
+        node,
+        address,
+        cluster,
+        flags: own.map(([name, value]) => ({ name, value })),
+      };
     },
   };
 }

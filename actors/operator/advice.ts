@@ -1,6 +1,8 @@
 /** Builds advice for operators. A piece of advice is a command that helps with a problem, and a text that says why. */
 
-import type { Ring } from "../ring_manager/ring.ts";
+import type { Member } from "../ring_manager/ring.ts";
+import { isLoopback } from "../runtime/address.ts";
+import { shellWord } from "../runtime/shell_word.ts";
 import type { Help } from "./verdict.ts";
 
 /** Commands connect to this host if they get no `--host`. */
@@ -33,34 +35,44 @@ export function resume(address: string): Help {
 }
 
 export function replaceAt(old: string, successor: string, known: string, purpose: string): Help {
-  return { purpose, command: `denamo replace ${old} ${flagsFor(successor)} --known-cluster-node ${known}` };
+  return {
+    purpose,
+    command: `denamo replace ${shellWord(old)} ${flagsFor(successor)} --known-cluster-node ${
+      shellWord(known)
+    }`,
+  };
 }
 
-/** Advises to start a new node at `address`, which joins the cluster of the member at `known`. */
-export function addNode(address: string, known: string): Help {
-  const { host, port } = split(address);
-  const purpose = host === DEFAULT_HOST ? "add a node" : `add a node on ${host}`;
-  return { purpose, command: `denamo server -p ${port} --seeds ${known}` };
+/** Names the machine of an address, as ` on HOST`. Empty for a loopback address: there is only one machine. */
+export function machineOf(address: string): string {
+  const { host } = split(address);
+  return isLoopback(host) ? "" : ` on ${host}`;
+}
+
+/** Returns advice that works only on the machine of `address`. The dashboard shows it on other machines, too. */
+export function runOn(address: string, command: string, purpose: string): Help {
+  const machine = machineOf(address).trimStart();
+  return { purpose: machine === "" ? purpose : `${machine}, ${purpose}`, command };
 }
 
 /** The flags that select a node: `-p 3001`, or `--host 10.0.0.2 -p 3001`. */
 export function flagsFor(address: string): string {
   const { host, port } = split(address);
-  return host === DEFAULT_HOST ? `-p ${port}` : `--host ${host} -p ${port}`;
+  return host === DEFAULT_HOST ? `-p ${port}` : `--host ${shellWord(host)} -p ${port}`;
 }
 
-/** Suggests an address for a new node: the first member's host, with a port that no seed or member on it uses. */
-export function nextAddress({ members }: Ring, seeds: readonly string[]): string {
-  const { host } = split(members[0]!.address);
+/** Suggests an address for a new node: the host of `own`, with a port that no seed or member on it uses. */
+export function nextAddress(own: string, members: readonly Member[], seeds: readonly string[]): string {
+  const { host } = split(own);
   const there = members.map(({ address }) => split(address)).filter((one) => one.host === host);
   // Avoid the ports of all seeds, whatever their host: a different host name may still mean the same machine.
-  const taken = [...there, ...seeds.map(split)].map(({ port }) => Number(port));
+  const taken = [split(own), ...there, ...seeds.map(split)].map(({ port }) => Number(port));
   let port = Math.min(Math.max(...taken) + 1, 65_535);
   while (taken.includes(port)) port--;
   return `${host.includes(":") ? `[${host}]` : host}:${port}`;
 }
 
-function split(address: string): { readonly host: string; readonly port: string } {
+export function split(address: string): { readonly host: string; readonly port: string } {
   const colon = address.lastIndexOf(":");
   return { host: address.slice(0, colon).replace(/^\[|\]$/g, ""), port: address.slice(colon + 1) };
 }

@@ -150,6 +150,7 @@ export class Health {
       node,
       address: member.address,
       directory,
+      flags: options.flags,
       ring: members === ring.members ? ring : { ...ring, members },
       quorum,
       reach: new Map(news.filter((view) => view.node !== node).map((view) => [view.node, reachOf(view)])),

@@ -5,7 +5,7 @@ import { HASH_NAME, type Ring } from "../ring_manager/ring.ts";
 import { PHASE_MS } from "../ring_manager/vote.ts";
 import { AskError } from "../runtime/messages.ts";
 import { sleep } from "../runtime/periodic.ts";
-import { counted } from "./advice.ts";
+import { counted, replaceAt } from "./advice.ts";
 import { CHANGE_MS, currentRing, notEmpty, refusal } from "./moving.ts";
 import { ASK, type Operator, type OperatorOptions } from "./options.ts";
 import type { Refused } from "./problems.ts";
@@ -184,11 +184,10 @@ function checkPlace(self: Operator, known: string, state: ClusterState | null): 
     if (candidacy.misplaced?.by === known) candidacy.misplaced = null;
     return;
   }
-  const port = address.slice(address.lastIndexOf(":") + 1);
   const message =
     `this node refuses writes: it is in no cluster, but its address ${address} belongs to a member of the cluster ` +
     `at ${known}. Is ${directory} the wrong directory? Start this node with --storage-path DIR. Has that member ` +
-    `lost its data? Type: denamo replace ${address} -p ${port} --known-cluster-node ${known}`;
+    `lost its data? Type: ${replaceAt(address, address, known, "").command}`;
   refuseWrites(self, { by: known, code: "address-taken", message });
 }
 

@@ -24,6 +24,7 @@ export interface OperatorOptions {
   readonly quorum: Facts["quorum"];
   readonly member: Member;
   readonly directory: string;
+  readonly flags: Facts["flags"];
   readonly dashboard: string | null;
   readonly addresses: Pick<Addresses, "of" | "located" | "onIntroduced">;
   readonly seeds: readonly string[];

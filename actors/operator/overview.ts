@@ -4,7 +4,7 @@ import type { HintTarget } from "../handoff/handoff_protocol.ts";
 import type { NodeId } from "../objects/ids.ts";
 import type { Move } from "../ring_manager/plan.ts";
 import type { ClusterState, MemberState, MovesView } from "./operator_protocol.ts";
-import { type Problem, type ProblemCode, type Severity, worstFirst } from "./verdict.ts";
+import { type Help, type Problem, type ProblemCode, type Severity, worstFirst } from "./verdict.ts";
 import {
   hexId,
   list,
@@ -129,9 +129,11 @@ export type Overview = Omit<ClusterState, "members"> & {
   readonly members: readonly MemberOverview[];
   readonly change: (MovesView & { readonly flows: readonly Flow[] }) | null;
   readonly sample: Sample;
+  /** How to start an empty node that can then join or replace a member, and the address that it will have. */
+  readonly emptyNode: { readonly address: string; readonly help: Help };
 };
 
-export type Known = ClusterState & Pick<Overview, "node" | "change">;
+export type Known = ClusterState & Pick<Overview, "node" | "change" | "emptyNode">;
 
 export class Reports {
   readonly #askedAt = new Map<NodeId, number>();

@@ -25,6 +25,10 @@ const member = (id: string, liveness: MemberState["liveness"] = "alive"): Member
 const known = (...members: MemberState[]): Known => ({
   ...{ node: "a", cluster: "shop", clusterId: "0", ring: { epoch: 1, checksum: 1 }, underReplicated: false },
   ...{ quorum: { n: 3, r: 2, w: 2, sloppy: true }, members, change: null },
+  emptyNode: {
+    address: "127.0.0.1:3009",
+    help: { purpose: "start an empty node", command: "denamo server -p 3009" },
+  },
 });
 const summary = (more: Partial<NodeSummary> = {}): NodeSummary => ({
   ...{
@@ -146,7 +150,14 @@ Deno.test("overview: a member that hangs does not delay the reports of the other
     name: "operator",
     reentrant: true,
     start(context) {
-      const options = { node: own, quorum: { r: 2, w: 2, sloppy: true }, addresses: { of: () => "" } };
+      const options = {
+        node: own,
+        member: ring.members[0],
+        flags: {},
+        seeds: [],
+        quorum: { r: 2, w: 2, sloppy: true },
+        addresses: { of: () => "" },
+      };
       const self = { context, options, ringManager: context.ref("ring_manager") } as unknown as Operator;
       return { summary: () => summary(), overview: () => overview(self, new Reports()) } as never;
     },

@@ -8,20 +8,11 @@ import { isGone, isStaying, receiversOf } from "../ring_manager/moves.ts";
 import { effectiveQuorum, type Member, ownersOf, type Ring, underReplicated } from "../ring_manager/ring.ts";
 import type { DiskSpace } from "../runtime/environment.ts";
 import { LIMITS } from "../runtime/limits.ts";
-import {
-  addNode,
-  are,
-  counted,
-  follow,
-  nextAddress,
-  replaceAt,
-  restoreVotes,
-  resume,
-  run,
-  startAgain,
-} from "./advice.ts";
+import { shellWord } from "../runtime/shell_word.ts";
+import { are, counted, follow, replaceAt, restoreVotes, resume, run, runOn, startAgain } from "./advice.ts";
 import type { MemberSettings } from "./member_settings.ts";
 import type { CertificateStatus } from "./operator_protocol.ts";
+import { restartCommand, type ServerFlags, startFurtherNode, startInPlaceOf } from "./server_command.ts";
 import { settingsProblems } from "./settings_problems.ts";
 import { type Finding, type Help, type Problem, type ProblemCode, worstFirst } from "./verdict.ts";
 
@@ -32,6 +23,8 @@ export interface Facts {
   readonly node: NodeId;
   readonly address: string;
   readonly directory: string;
+  /** The settings of this node that differ from the defaults. */
+  readonly flags: ServerFlags;
   readonly ring: Ring;
   readonly quorum: { readonly r: number; readonly w: number; readonly sloppy: boolean };
   readonly reach: ReadonlyMap<NodeId, Reach>;
@@ -141,17 +134,17 @@ function stopping(facts: Facts): Finding | null {
   return failing("stopping", "this node is stopping: it takes no new requests", help);
 }
 
-function notLetIn({ asks, address, directory }: Facts): Finding | null {
+function notLetIn(facts: Facts): Finding | null {
+  const { asks, address, directory } = facts;
   if (asks === null) return null;
   const { seeds, refusal } = asks;
   const [seed = ""] = refusal === null ? seeds : [refusal.by];
-  const port = address.slice(address.lastIndexOf(":") + 1);
   if (refusal?.code === "address-taken") {
     const message =
       `this node refuses writes: it is not in the cluster at ${seed}, but its address ${address} belongs to a ` +
       "member there";
-    const purpose = "wrong directory? stop this node, and start it with the right one";
-    const restart = { purpose, command: `denamo server -p ${port} --seeds ${seed} --storage-path DIR` };
+    const purpose = "wrong directory? stop this node, and start it with the right one as DIR";
+    const restart = runOn(address, restartCommand(facts, seed, { "storage-path": "DIR" }), purpose);
     const lost = "data lost? wait until that member counts as down (about 10 s), then take its place";
     const takeOver = replaceAt(address, address, seed, lost);
     return failing("not-let-in", message, [restart, takeOver]);
@@ -160,11 +153,11 @@ function notLetIn({ asks, address, directory }: Facts): Finding | null {
   const message =
     `this node has not joined the cluster yet; it keeps trying, and refuses writes until then (${why})`;
   // If a setting differs from the cluster's, the refusal ends with the command-line flag to use. Extract that flag.
-  const [flag] = refusal?.code === "mismatch" ? /--[\w-]+ [\w.-]+$/.exec(refusal.message) ?? [] : [];
-  const help = flag === undefined ? run("health", seed, "see whether that node is well") : {
-    purpose: `stop this node, remove ${directory} (it has no keys), and start the node again with`,
-    command: `denamo server -p ${port} --seeds ${seed} ${flag}`,
-  };
+  const [, flag, value] = refusal?.code === "mismatch" ? / --([\w-]+) (.+)$/.exec(refusal.message) ?? [] : [];
+  const again = `stop this node, remove ${directory} (it has no keys), and start the node again with`;
+  const help = flag === undefined
+    ? run("health", seed, "see whether that node is well")
+    : runOn(address, restartCommand(facts, seed, { [flag]: value! }), again);
   return failing("not-let-in", message, [help]);
 }
 
@@ -233,7 +226,7 @@ function writesHeldUp({ isFenced, asks, address }: Facts): Finding | null {
 // --- this node needs attention ---------------------------------------------------------------------------------
 
 /** Reports why this node's disk takes no writes. A problem of both the store and the journal is reported once. */
-function refusals({ refusing: { store, others }, directory }: Facts): Finding[] {
+function refusals({ refusing: { store, others }, directory, address }: Facts): Finding[] {
   const found: Finding[] = [];
   for (const [what, why] of [["the store", store], ["this node's journal", others]] as const) {
     if (why === null) continue;
@@ -241,23 +234,24 @@ function refusals({ refusing: { store, others }, directory }: Facts): Finding[] 
     if (found.some((one) => one.code === code)) continue;
     const restart = "restart this node; if it happens again, stop it and check its data";
     const help = code === "disk-full"
-      ? { purpose: "make room; no restart is needed", command: `df -h ${directory}` }
-      : { purpose: restart, command: `denamo storage verify ${directory}` };
+      ? runOn(address, `df -h ${shellWord(directory)}`, "make room; no restart is needed")
+      : runOn(address, `denamo storage verify ${shellWord(directory)}`, restart);
     found.push(degraded(code, `${what} takes no writes (${why})`, [help]));
   }
   return found;
 }
 
 function diskLow(facts: Facts): Finding | null {
-  const { space, storeBytes, directory } = facts;
+  const { space, storeBytes, directory, address } = facts;
   if (space === null || refusals(facts).some(({ code }) => code === "disk-full")) return null;
   const { freeBytes, totalBytes } = space;
   if (freeBytes >= Math.min(LOW_SHARE * totalBytes, Math.max(AMPLE_BYTES, storeBytes))) return null;
   const free = `${Math.floor(freeBytes / 2 ** 20)} MiB (${Math.floor(100 * freeBytes / totalBytes)} %)`;
-  const help = {
-    purpose: "make room, or add a node, before writes are refused",
-    command: `df -h ${directory}`,
-  };
+  const help = runOn(
+    address,
+    `df -h ${shellWord(directory)}`,
+    "make room, or add a node, before writes are refused",
+  );
   return degraded("disk-low", `the disk is almost full: ${free} are free`, [help]);
 }
 
@@ -317,25 +311,23 @@ function noVote(facts: Facts): Finding | null {
   const message = `this node ${NO_VOTE}`;
   if (needsRestoredVotes(facts)) return degraded("no-vote", message, [restoreVotes(address)]);
   const voters = others.filter(({ id }) => facts.reports.has(id) && mayVote(facts, id));
-  const free = nextAddress(ring, seeds);
   const known = (voters[0] ?? others[0]!).address;
   const replace = (condition: string) => {
-    const purpose =
-      `${condition}replace it by an empty node: start one at ${free} without --seeds, then type`;
-    return replaceAt(address, free, known, purpose);
+    const empty = startFurtherNode(facts, seeds, false, `${condition}start an empty node`);
+    return [empty.help, replaceAt(address, empty.address, known, "then let it replace this node")];
   };
-  const help = voters.length >= majority(ring) ? [replace("")] : [
-    replace("if more than half of the members are up and can vote, "),
+  const help = voters.length >= majority(ring) ? replace("") : [
+    ...replace("if more than half of the members are up and can vote, "),
     restoreVotes(address, "if at least half of the members have no vote: "),
   ];
   return degraded("no-vote", message, help);
 }
 
-function clockOff({ clockAheadMs }: Facts): Finding | null {
+function clockOff({ clockAheadMs, address }: Facts): Finding | null {
   if (clockAheadMs === null || Math.abs(clockAheadMs) < CLOCK_MS) return null;
   const seconds = Math.round(Math.abs(clockAheadMs) / 1000);
   const way = clockAheadMs > 0 ? "ahead of" : "behind";
-  const help = [{ purpose: "let the system set the clock", command: "timedatectl set-ntp true" }];
+  const help = [runOn(address, "timedatectl set-ntp true", "let the system set the clock")];
   return degraded("clock-off", `this machine's clock is ${seconds} s ${way} the other members' clocks`, help);
 }
 
@@ -349,7 +341,8 @@ function paused({ isPaused, address }: Facts): Finding | null {
 
 function members(facts: Facts): Finding[] {
   const { ring, address: own } = facts;
-  return ring.members.flatMap(({ id, address }): Finding[] => {
+  return ring.members.flatMap((member): Finding[] => {
+    const { id, address } = member;
     const way = reachOf(facts, id);
     if (way === "alive") return [];
     if (isGone(ring, id)) {
@@ -366,12 +359,9 @@ function members(facts: Facts): Finding[] {
       return [{ ...degraded("member-unreachable", message, help), member: address, graceMs: RECONNECT_MS }];
     }
     const message = way === "down" ? `${address} is down` : `${address} does not answer`;
-    const empty = {
-      ...addNode(address, own),
-      purpose: "if its disk is lost, start it empty, with its usual settings",
-    };
+    const empty = startInPlaceOf(facts, member);
     const replace = replaceAt(address, address, own, "then let it take its old place");
-    const remove = run(`force-remove ${address}`, own, "if it will not come back, remove it");
+    const remove = run(`force-remove ${shellWord(address)}`, own, "if it will not come back, remove it");
     const help = [
       startAgain(address),
       ...way === "down" && canChangeMembers(facts) ? [empty, replace, remove] : [],
@@ -464,7 +454,7 @@ function changeWaits(facts: Facts): Finding | null {
   const message = `a membership change waits for ${away.map(({ address }) => address).join(", ")}`;
   return degraded("change-waits", message, [
     startAgain(first.address),
-    run(`force-remove ${first.address}`, own, "if it will not come back, continue without it"),
+    run(`force-remove ${shellWord(first.address)}`, own, "if it will not come back, continue without it"),
     run("cancel", own, "or cancel the change"),
   ]);
 }
@@ -512,10 +502,11 @@ function hints(facts: Facts): Finding[] {
   });
 }
 
-function tooFewMembers({ ring, address, asks, seeds }: Facts): Finding | null {
+function tooFewMembers(facts: Facts): Finding | null {
+  const { ring, asks, seeds } = facts;
   if (!underReplicated(ring) || asks !== null) return null;
   const { members, n } = ring;
   const copies = members.length === 1 ? "1 copy of each key is" : `${members.length} copies of each key are`;
   const message = `only ${copies} kept instead of ${n}: the cluster has ${counted(members.length, "member")}`;
-  return degraded("under-replicated", message, [addNode(nextAddress(ring, seeds), address)]);
+  return degraded("under-replicated", message, [startFurtherNode(facts, seeds, true, "add a node").help]);
 }

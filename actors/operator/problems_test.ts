@@ -34,7 +34,7 @@ Deno.test("problems: the suggested command to add a node uses a port that no mem
   for (const [seed, port] of [["localhost:3002", 3003], ["localhost:65535", 65_534]] as const) {
     const [few] = findProblems({ ...WELL, ring, reach: new Map(), seeds: ["localhost:3001", seed] });
     assertEquals(few?.message, "only 1 copy of each key is kept instead of 3: the cluster has 1 member");
-    assertEquals(few?.help[0]?.command, `denamo server -p ${port} --seeds 127.0.0.1:3001`);
+    assertEquals(few?.help[0]?.command, `denamo server -p ${port} --seeds 127.0.0.1:3001 --zone z`);
   }
 });
 
@@ -62,7 +62,7 @@ Deno.test("problems: if a member is down, the advice covers a short absence, a l
   const [down] = findProblems({ ...WELL, reach: new Map([[MEMBERS[2]!.id, "down"]]) });
   assertEquals(down?.help.map(({ command }) => command), [
     "denamo health -p 3003",
-    "denamo server -p 3003 --seeds 127.0.0.1:3001",
+    "denamo server -p 3003 --seeds 127.0.0.1:3001 --zone z",
     "denamo replace 127.0.0.1:3003 -p 3003 --known-cluster-node 127.0.0.1:3001",
     "denamo force-remove 127.0.0.1:3003 -p 3001",
   ]);
@@ -119,4 +119,56 @@ Deno.test("problems: the certificate that expires first is reported from 28 days
     `${name} expires in less than a day`,
     `${name} has expired`,
   ]);
+});
+
+/** A cluster on three machines, set up as in `cli/RUNNING.md`. */
+const APART = {
+  ...WELL,
+  address: "node1.example:3001",
+  ring: {
+    ...RING,
+    members: MEMBERS.map((member, at) => ({
+      ...member,
+      address: `node${at + 1}.example:3001`,
+      zone: `r${at + 1}`,
+    })),
+  },
+  settings: new Map(),
+  flags: {
+    "host": "0.0.0.0",
+    "secret-path": "/etc/my secret",
+    "advertise": "node1.example:3001",
+    "zone": "r1",
+    "partitions": "4",
+    "storage-path": "/data",
+    "http-port": "9001",
+  },
+};
+
+Deno.test("problems: the command for a lost member has its address and zone, the secret, and the cluster's settings", () => {
+  const [down] = findProblems({ ...APART, reach: new Map([[MEMBERS[2]!.id, "down"]]) });
+  const { purpose, command } = down!.help[1]!;
+  assert(purpose.includes("on node3.example"), purpose);
+  assertEquals(
+    command,
+    "denamo server -p 3001 --host 0.0.0.0 --advertise node3.example:3001 --seeds node1.example:3001 " +
+      "--secret-path '/etc/my secret' --partitions 4 --zone r3 --storage-path /data",
+  );
+});
+
+Deno.test("problems: the command that corrects N keeps the node's other settings, and lowers R and W", () => {
+  const refusal = { by: "node2.example:3001", code: "mismatch", message: "start it with --quorum-n 1" };
+  const [differs] = findProblems({ ...APART, asks: { seeds: [], refusal } });
+  const { command } = differs!.help[0]!;
+  assert(command.endsWith("--http-port 9001 --quorum-n 1 --quorum-r 1 --quorum-w 1"), command);
+  assert(command.includes("--advertise node1.example:3001"), command);
+});
+
+Deno.test("problems: a command that works on one machine only names that machine, and quotes its directory", () => {
+  const refusing = { store: "full: no space left", others: null };
+  const { help } = findProblems({ ...APART, directory: "/my data", refusing }).find(({ code }) =>
+    code === "disk-full"
+  )!;
+  const { purpose, command } = help.find(({ command }) => command.startsWith("df "))!;
+  assertEquals([purpose.split(",")[0], command], ["on node1.example", "df -h '/my data'"]);
 });

@@ -25,6 +25,7 @@ import { ASK, type Operator } from "./options.ts";
 import { flowsOf, type NodeSummary, type Overview, type Reports } from "./overview.ts";
 import type { ClusterState, NodeStatus, OperatorActorProtocol, PartitionState } from "./operator_protocol.ts";
 import { changeWaitsFor, neededByChange } from "./problems.ts";
+import { startFurtherNode } from "./server_command.ts";
 import type { Problem } from "./verdict.ts";
 
 /** How long an overview waits for the reports of members. Reports that arrive later are used for the next overview. */
@@ -168,7 +169,9 @@ export async function overview(self: Operator, reports: Reports): Promise<Overvi
   });
   const reported = Promise.race([Promise.all(asked), sleep(clock, WAIT_MS)]);
   const [change] = await Promise.all([changeOf(self, ring), reported]);
-  return reports.overview({ ...state, node, change }, clock.now(), clock.wall());
+  const { member: { address }, flags, seeds } = self.options;
+  const emptyNode = startFurtherNode({ address, flags, ring: state }, seeds, false, "start an empty node");
+  return reports.overview({ ...state, node, change, emptyNode }, clock.now(), clock.wall());
 }
 
 /** The progress of the membership change under way, and the partitions that are being copied. */

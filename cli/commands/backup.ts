@@ -4,6 +4,7 @@
  * a key together contain all acknowledged writes of that key.
  */
 
+import { shellWord } from "../../actors/runtime/shell_word.ts";
 import type { BackupOutcome } from "../../actors/operator/backups.ts";
 import type { RingView } from "../../actors/operator/operator_protocol.ts";
 import { command, type Context, EXIT, JSON_FLAG, show, WHERE } from "../command.ts";
@@ -73,7 +74,7 @@ function showClusterBackup(backup: ClusterBackup, directory: string, paint: Pain
     `${colour("●")} ${saved.length} of ${counted(members.length, "member")} backed up: ${holds.join(", ")}`,
     ...ringChanged
       ? ["the membership changed during the backup: make another one for restore --all when that is over"]
-      : [`if all members are lost, run this on each machine: denamo restore --all ${directory}`],
+      : [`if all members are lost, run this on each machine: denamo restore --all ${shellWord(directory)}`],
     "",
   ].join("\n");
 }

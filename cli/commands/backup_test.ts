@@ -163,3 +163,20 @@ withBackup(
     });
   },
 );
+
+Deno.test("restore: the advised command starts the node with its address, its secret and its cluster's settings", async () => {
+  const scratch = await temporaryDirectory("denamo-backup-");
+  try {
+    const flags = { "advertise": "node1.example:3001", "secret-path": "/etc/secret", "partitions": "4" };
+    const storage = { path: `${scratch}/data`, engine: "memory", reserveBytes: 0 } as const;
+    await using node = await Node.start({ port: 0, partitions: 4, storage, logLevel: "silent", flags });
+    assertEquals((await denamo(["backup", `${scratch}/backup`, "-p", `${node.endpoint.port}`])).code, 0);
+    const { stdout } = await denamo(["restore", `${scratch}/backup`, `${scratch}/my data`], true);
+    const command =
+      "server -p 3001 --storage-engine memory --advertise node1.example:3001 --secret-path /etc/secret " +
+      `--partitions 4 --storage-path '${scratch}/my data'\n`;
+    assert(stdout.includes(command), stdout);
+  } finally {
+    Deno.removeSync(scratch, { recursive: true });
+  }
+});

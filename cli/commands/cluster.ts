@@ -1,5 +1,5 @@
 import { command, CommandError, type Context, EXIT } from "../command.ts";
-import { quoted } from "../completions.ts";
+import { shellWord } from "../../actors/runtime/shell_word.ts";
 import { FIELDS } from "../config.ts";
 import { defaulted, optional } from "../flags.ts";
 import * as kind from "../kinds.ts";
@@ -104,10 +104,6 @@ async function remove(directory: string, { environment, terminal }: Context): Pr
   if ([...Deno.readDirSync(directory)].some(({ name }) => isInUse(`${directory}/${name}`, disk))) {
     terminal.err(`denamo cluster: another node still uses ${directory}, so its data are kept\n`);
   } else Deno.removeSync(directory, { recursive: true });
-}
-
-function shellWord(path: string): string {
-  return /^[\w./-]+$/.test(path) ? path : quoted(path);
 }
 
 function welcome(

@@ -85,7 +85,8 @@ export function showVerdict({ problems }: Verdict, paint: Paint, columns = Infin
         const line = `    ${paint.dim(`${purpose}:`)} ${typed(command)}`;
         if (width(line) <= columns) return [line];
         const lines = wrap(`${purpose}:`, columns - 4).map((line) => `    ${paint.dim(line)}`);
-        const parts = wrap(typed(command), columns - 8);
+        // A shell does not join lines within quotes.
+        const parts = command.includes("'") ? [typed(command)] : wrap(typed(command), columns - 8);
         return [...lines, ...parts.map((part, at) => `      ${part}${at < parts.length - 1 ? " \\" : ""}`)];
       }),
     ];

@@ -1,8 +1,10 @@
 import type { Restoration } from "../../actors/node/offline/restore.ts";
+import { machineOf, replaceAt, restoreVotes, split } from "../../actors/operator/advice.ts";
+import { serverCommand } from "../../actors/operator/server_command.ts";
 import { command, EXIT, JSON_FLAG, show } from "../command.ts";
 import { FIELDS } from "../config.ts";
 import { toggled } from "../flags.ts";
-import { invocation } from "../local_node.ts";
+import { typed } from "../local_node.ts";
 import { counted, type Paint } from "../paint.ts";
 import { onFiles, showDamage } from "./storage.ts";
 
@@ -40,7 +42,7 @@ export const restore = command({
     const notHere = flags.all ? othersOf(all) : [];
     const isOneCluster = new Set(all.flatMap(({ ring }) => ring?.clusterId ?? [])).size <= 1;
     const isDone = isOneCluster && all.every(({ damage }) => damage.length === 0);
-    const members = all.map(({ manifest: { files: _, ...manifest }, damage, path }) => (
+    const members = all.map(({ manifest: { files: _, flags: _flags, ...manifest }, damage, path }) => (
       { restored: damage.length === 0, path, damage, ...manifest }
     ));
     const result = flags.all ? { restored: isDone, isOneCluster, members, notHere } : members[0];
@@ -63,13 +65,18 @@ function showRestoration({ manifest, damage, path }: Restored, paint: Paint): st
   if (damage.length > 0) {
     return `${showDamage(damage, paint)}the backup is damaged; nothing was written to ${path}\n`;
   }
-  const { node, address, cluster, engine, keys, takenAt } = manifest;
+  const { node, address, cluster, engine, keys, takenAt, flags = [] } = manifest;
   const what = counted(keys, "key");
-  const port = address.slice(address.lastIndexOf(":") + 1);
-  const named = cluster === FIELDS.cluster.absent!.value ? "" : ` --cluster ${cluster}`;
+  const start = serverCommand({
+    port: split(address).port,
+    ...cluster !== FIELDS.cluster.absent!.value && { cluster },
+    "storage-engine": engine,
+    ...Object.fromEntries(flags.map(({ name, value }) => [name, value])),
+    "storage-path": path,
+  });
   return [
     `${paint.green("● restored")} ${path}: node ${node} of ${cluster}, ${what}, as of ${takenAt}`,
-    `start it as before: ${invocation()} server -p ${port}${named} --storage-engine ${engine} --storage-path ${path}`,
+    `start it as before${machineOf(address)}: ${typed(start)}`,
     "",
   ].join("\n");
 }
@@ -82,12 +89,14 @@ function showRest(all: readonly Restored[], notHere: readonly string[], isOneClu
     "if the members have new addresses, add some of them: --seeds HOST:PORT,HOST:PORT",
     ...notHere.length === 0 ? [] : [
       `${paint.yellow("●")} not restored here: ${notHere.join(", ")}`,
-      "if no other machine has a backup of them, start the restored nodes, and then an empty node for each of these:",
-      `${invocation()} replace ${notHere[0]} -p PORT --known-cluster-node ${known}`,
+      "if no other machine has a backup of them, start the restored nodes, and empty nodes at these addresses; then:",
+      ...notHere.map((address) => typed(replaceAt(address, address, known, "").command)),
     ],
     ...isOneCluster ? [] : [
       `${paint.red("✗")} the membership changed while these backups were made: they do not fit together`,
-      `restore each without --all, start all nodes, and let them vote again: ${invocation()} restore-votes`,
+      `restore each without --all, start all nodes, and let them vote again: ${
+        typed(restoreVotes(known).command)
+      }`,
     ],
     "",
   ].join("\n");

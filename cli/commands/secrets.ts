@@ -58,7 +58,15 @@ export const certificateNew = command({
         certificate: terminal.readFile(at("authority.pem")),
         key: terminal.readSecret(at("authority.key")),
       };
-      if (isNew) write("authority", authority);
+      if (isNew) {
+        write("authority", authority);
+        terminal.out(
+          `made a new authority, ${
+            at("authority.pem")
+          }; make the certificates of all other machines in this ` +
+            "directory, too, so that they have the same authority\n",
+        );
+      }
       write(name, await signedBy(authority, hosts, days));
     } catch (error) {
       throw new CommandError(error);

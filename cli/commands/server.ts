@@ -1,6 +1,7 @@
 import { JAEGER } from "../../net/http/trace_export.ts";
 import type { NodeOptions } from "../../net/node.ts";
 import { hostProblem, secretProblem } from "../../actors/node/options.ts";
+import { shellWord } from "../../actors/runtime/shell_word.ts";
 import { formatAddress } from "../../actors/runtime/address.ts";
 import { command, CommandError, type Context, EXIT, given, reasonOf } from "../command.ts";
 import * as settings from "../config.ts";
@@ -52,9 +53,11 @@ export const server = command({
       if (founds && !await isNew(config, context)) say(FOUNDS);
     };
 
+    const { absolutePath } = await import("../../actors/runtime/real/process.ts");
+    const options = { ...nodeOptions(config), ...keys, flags: settings.changedFlags(config, absolutePath) };
     const input = flags["stop-with-input"] === true ? [terminal.readInput()] : [];
     const stopped = Promise.race([signalled, ...input]).then(() => {});
-    const started = context.startNode({ ...nodeOptions(config), ...keys }).catch(async (error) => {
+    const started = context.startNode(options).catch(async (error) => {
       await warnIfFounded();
       const { asRefusal } = await import("../../actors/node/offline/directory.ts");
       throw new CommandError(asRefusal(settings.dataDirectory(config), error));
@@ -146,7 +149,8 @@ async function wrongDirectory(
   const stopped = stoppedBeside(directory, (await context.environment()).disk);
   const [first] = stopped;
   if (first === undefined) return null;
-  const start = (path: string) => typed(`denamo server${settings.asTyped(flags)} --storage-path ${path}`);
+  const start = (path: string) =>
+    typed(`denamo server${settings.asTyped(flags)} --storage-path ${shellWord(path)}`);
   const whose = stopped.length === 1 ? "a node that does not run" : "nodes that do not run";
   return [
     `${directory} does not exist, but there is data of ${whose}: ${stopped.join(", ")}`,

@@ -141,6 +141,10 @@ export const OVERVIEW: Overview = {
   severity: "healthy",
   problems: [],
   change: null,
+  emptyNode: {
+    address: "127.0.0.1:3009",
+    help: { purpose: "start an empty node", command: "denamo server -p 3009" },
+  },
   sample: { atMs: 0, reads: 0, writes: 0, failures: 0, p99Ms: 2.5, hints: 2, repairs: 0 },
   members: STATE.members.map((member) => ({
     ...member,

@@ -33,6 +33,7 @@ export const WELL: Facts = {
   node: A,
   address: MEMBERS[0]!.address,
   directory: "/data/3001",
+  flags: {},
   ring: RING,
   quorum: { r: 2, w: 2, sloppy: true },
   reach: new Map([[B, "alive"], [C, "alive"]]),

@@ -65,7 +65,7 @@ export function Members({ overview, marks, pointed, onPoint, plan, onPlan }) {
         `}
         <button onClick=${() => onPlan({ kind: "join", member: null })}>Add a member</button>
       </header>
-      ${plan && html`<${Plan} key=${plan.member} ...${{ plan, members, onPlan }} />`}
+      ${plan && html`<${Plan} key=${plan.member} ...${{ plan, emptyNode: overview.emptyNode, onPlan }} />`}
       <table>
         <thead><tr>
           <th scope="col">Member</th><th scope="col">State</th>
@@ -145,7 +145,7 @@ const KINDS = {
 };
 
 /** Plans a change. Nothing happens until the reader has seen the plan and agrees. */
-function Plan({ plan, members, onPlan }) {
+function Plan({ plan, emptyNode, onPlan }) {
   const { kind, member, seen } = plan;
   const [address, setAddress] = useState("");
   const [error, setError] = useState("");
@@ -192,8 +192,7 @@ function Plan({ plan, members, onPlan }) {
     <section class="plan" aria-labelledby="plan">
       <h3 id="plan" tabindex="-1" ref=${heading}>${title}</h3>
       ${kind === "join"
-        ? html`<p>Start an empty node, for example on this machine:
-          <${Command} text=${`denamo server -p ${freePort(members)}`} /></p>`
+        ? html`<p>First ${emptyNode.help.purpose}: <${Command} text=${emptyNode.help.command} /></p>`
         : html`
           <fieldset><legend>What shall happen to it?</legend>
             ${Object.entries(KINDS).filter(([, { name }]) => name).map(([one, { name, meaning }]) =>
@@ -208,7 +207,7 @@ function Plan({ plan, members, onPlan }) {
       ${needsNode && html`
         <form onSubmit=${(event) => (event.preventDefault(), look())}>
           <label>Address of the empty node
-            <input required value=${address} placeholder=${`127.0.0.1:${freePort(members)}`}
+            <input required value=${address} placeholder=${emptyNode.address}
               onInput=${onAddress} /></label>
           <button>Show the plan</button>
         </form>
@@ -241,8 +240,4 @@ function Seen({ seen: { moves, bytes, estimateMs, members, violations } }) {
 function flowsOf(moves) {
   const pairs = Map.groupBy(moves, ({ from, to }) => `${from} ${to}`);
   return [...pairs.values()].map((some) => ({ ...some[0], partitions: some.length }));
-}
-
-function freePort(members) {
-  return 1 + Math.max(3000, ...members.map(({ address }) => Number(address.split(":").at(-1))));
 }

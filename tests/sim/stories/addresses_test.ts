@@ -149,7 +149,7 @@ Deno.test("an empty node at a dead member's address soon refuses writes, and sug
     const error = await failureOf(client.put("k", "v"));
     assertEquals([error.code, error.definite], ["unavailable", true]);
     const advice =
-      /Is elsewhere the wrong directory\? .* Type: (denamo replace node2.invalid:3002 -p 3002 --known-cl\S+ \S+)$/;
+      /Is elsewhere the wrong directory\? .* Type: denamo replace (node2.invalid):3002 --host \1 -p 3002 --kn\S+ \S+$/;
     assertMatch(error.message, advice);
     const { state, verdict: { severity, problems } } = await client.admin("status", {});
     assertEquals([state, severity, problems[0]?.code], ["misplaced", "failing", "not-let-in"]);

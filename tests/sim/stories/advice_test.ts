@@ -43,14 +43,14 @@ Deno.test("if two of three members have no vote, all three say that the membersh
     for (const index of [0, 1, 2]) assertEquals((await statusOf(stage, index)).verdict.problems, []);
   }));
 
-Deno.test("if one of three members has no vote, the others name it, and it advises only replace", () =>
+Deno.test("if one of three members has no vote, the others name it, and it advises only to replace it by an empty node", () =>
   onStage({ nodes: 3, machines: 4 }, async (stage) => {
     const { cluster } = stage;
     await startFromOlderCopies(stage, [2]);
     const { problems } = (await statusOf(stage, 0)).verdict;
     assertEquals(problems.map(({ code, member }) => [code, member]), [["no-vote", cluster.node(2).address]]);
     assert(problems[0]!.forMs > 20_000);
-    assertEquals(advised((await statusOf(stage, 2)).verdict), ["replace"]);
+    assertEquals(advised((await statusOf(stage, 2)).verdict), ["server", "replace"]);
     await cluster.start(3);
     const empty = await cluster.connect({ to: [3] });
     const request = { known: cluster.node(0).address, old: cluster.node(2).id };

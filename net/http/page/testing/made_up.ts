@@ -118,6 +118,10 @@ export class MadeUp {
     const { change } = ring;
     return {
       node: this.asked.id,
+      emptyNode: {
+        address: "127.0.0.1:3009",
+        help: { purpose: "start an empty node", command: "denamo server -p 3009" },
+      },
       cluster: ring.cluster,
       clusterId: ring.clusterId,
       ring: { epoch: ring.epoch, checksum: 1 },
