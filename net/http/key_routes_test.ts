@@ -244,7 +244,7 @@ Deno.test("a read honours Range, If-Range and If-Match, and accepts a date only 
       [{ "if-none-match": etag, "if-modified-since": LONG_AGO }, 304, ""],
       [{ "if-modified-since": LONG_AGO }, 400, null],
       [{ [CONTEXT]: "01" }, 400, null],
-      [{ "x-forwarded-for": "10.0.0.1", "cache-control": "no-cache" }, 200, "foobar"],
+      [{ "x-request-id": "7", "cache-control": "no-cache" }, 200, "foobar"],
     ] as const
   ) {
     const answer = await send("GET", "/v1/keys/a", { headers });
