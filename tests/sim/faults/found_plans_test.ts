@@ -142,3 +142,10 @@ Deno.test("a store that is busy after a large write is not reported as unwritabl
   const report = await simulate(plan, { cores: { memory: busyStores(() => nowMs) }, onMessage });
   assertEquals(report.violations, [], explainRun(report));
 });
+
+Deno.test("without a fault, no write takes effect twice", async () => {
+  for (const replaces of [false, true]) {
+    const { operations } = await simulate({ ...planOf(1, { faults: [] }), replaces });
+    assertEquals(operations.filter(({ isTwice, outcome }) => isTwice || outcome !== "ok"), []);
+  }
+});

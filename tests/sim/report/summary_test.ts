@@ -116,7 +116,7 @@ Deno.test("a simulator run fails if retried writes often bring back overwritten 
   assert(!rare.areRetriesLate);
   const often = totalsOf(ENOUGH, [...EVERYTHING, LATE_RETRIES]);
   assert(often.areRetriesLate);
-  assertMatch(summarize(often, {}, 1_000), /^FAILED: late retries are not rare$/m);
+  assertMatch(summarize(often, {}, 1_000), /^FAILED: too many histories had a late retry$/m);
 });
 
 Deno.test("a simulator run passes if only one of its histories has retries that bring back overwritten values (seeds 28990744 to 28991561)", () => {
