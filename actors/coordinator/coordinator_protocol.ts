@@ -224,10 +224,8 @@ export const putBody = struct({
 
 export const getSuccess = published<GetSuccess>()(struct({
   ok: constant(true),
-  /**
-   * `goneMs`, the time of the key's latest delete, is not encoded: only the Redis port in the same process needs it.
-   */
-  goneMs: constant<number | undefined>(undefined),
+  /** The time of the latest delete among the key's siblings. An export needs it. */
+  goneMs: noneAs(u64, undefined, Number.MAX_SAFE_INTEGER),
   context: sized(u32),
   values: array(
     u32,

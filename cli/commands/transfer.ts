@@ -16,6 +16,10 @@ import { counted, size } from "../paint.ts";
 import { Progress } from "../progress.ts";
 
 const MOST_AT_ONCE = 32;
+/** A line counts as one more request for each this many characters, so that few large requests run at once. */
+const CHARACTERS_PER_REQUEST = 256 * 1024;
+/** The time limit of one request. A key with large siblings needs more than the default. */
+const REQUEST = { timeoutMs: 30_000 };
 /** A request that fails with a temporary error is repeated for this long. */
 const PATIENCE_MS = 60_000;
 const PAUSE_MS = 500;
@@ -57,16 +61,19 @@ async function exportAll(client: NodeClient, prefix: string, context: Context, o
   const progress = new Progress(terminal);
   const sum = { keys: 0, values: 0, sizeBytes: 0 };
   const read = async ({ found, ...name }: Listed) => (
-    { name, found: found ?? await patiently(clock, () => client.get(name.key)) }
+    { name, found: found ?? await patiently(clock, () => client.get(name.key, REQUEST)) }
   );
   let last: Uint8Array | null = null;
+  // The size of a key is unknown before it is read. So begin with one read, and judge by the recent lines.
+  let weight = MOST_AT_ONCE;
   try {
-    for await (const { name, found } of inOrder(listedIn(client, prefix), MOST_AT_ONCE, read)) {
+    for await (const { name, found } of inOrder(listedIn(client, prefix), MOST_AT_ONCE, read, () => weight)) {
       if (terminal.abandoned) break;
       if (found.values.length === 0) continue; // the key was deleted meanwhile
       const { key } = name;
       const line = `${lineOf(name, found)}\n`;
       out(line);
+      weight = Math.max(requestsFor(line), weight >> 1);
       if (last === null || !equalBytes(last, key)) sum.keys++;
       last = key;
       sum.values += found.values.length;
@@ -130,8 +137,11 @@ export const importKeys = command({
     });
     const { clock } = await context.environment();
     const write = (line: readonly [number, string]) => importLine(client, clock, line);
+    const weightOf = ([, text]: readonly [number, string]) => requestsFor(text);
     try {
-      for await (const written of inOrder(numbered(lines, skip, () => isStopped), MOST_AT_ONCE, write)) {
+      for await (
+        const written of inOrder(numbered(lines, skip, () => isStopped), MOST_AT_ONCE, write, weightOf)
+      ) {
         sum.lines++;
         if (written.values > 0 && (last === null || !equalBytes(last, written.key))) sum.keys++;
         if (written.values > 0) last = written.key;
@@ -182,22 +192,35 @@ async function importLine(client: NodeClient, clock: Clock, [number, text]: read
   const nowMs = clock.wall();
   const live = line.values.filter(({ expiresMs }) => expiresMs === null || expiresMs > nowMs);
   const expired = line.values.length - live.length;
-  const [first, ...others] = live;
-  if (first === undefined) return { key, values: 0, expired };
-  const terms = ({ expiresMs, contentType }: typeof first) => ({
+  const values = live.filter(({ value }) => value !== null).length;
+  // A delete hides only the values before it, so one that comes first means nothing.
+  const [first, ...others] = live.slice(live.findIndex(({ value }) => value !== null));
+  if (values === 0) return { key, values, expired };
+  const terms = ({ expiresMs, contentType }: typeof live[number]) => ({
+    ...REQUEST,
     ...(expiresMs !== null && { expiresAtMs: expiresMs }),
     ...(contentType !== null && { contentType }),
   });
   const [target, name] = item === undefined ? [client, key] : [client.items(key, item.type), item.name];
   // A retry repeats all writes of this key. That creates no duplicates, because `set` replaces all earlier values.
   await patiently(clock, async () => {
-    await target.set(name, first.value, terms(first));
-    for (const other of others) await target.put(name, other.value, { ...terms(other), isImport: true });
+    await target.set(name, first!.value!, terms(first!));
+    for (const other of others) {
+      // An empty context covers no value, so the delete becomes a sibling.
+      if (other.value === null) {
+        await target.delete(name, { ...REQUEST, context: new Uint8Array(0), isImport: true });
+      } else await target.put(name, other.value, { ...terms(other), isImport: true });
+    }
   }).catch((error) => {
     if (isRequestFailure(error)) error.message += ` (line ${number})`;
     throw error;
   });
-  return { key, values: live.length, expired };
+  return { key, values, expired };
+}
+
+/** How many of the `MOST_AT_ONCE` requests a line counts as. */
+function requestsFor(line: string): number {
+  return Math.min(MOST_AT_ONCE, 1 + Math.floor(line.length / CHARACTERS_PER_REQUEST));
 }
 
 /** Repeat a request while it fails with a temporary error. */

@@ -132,6 +132,24 @@ Deno.test("import and export keep unusual keys, items, values and times of expir
   ]);
 });
 
+Deno.test("import and export keep a delete that was concurrent with a value, so Redis clients do not see the value", async () => {
+  const scratch = await temporaryDirectory("denamo-export-");
+  try {
+    const storage = { path: `${scratch}/data`, reserveBytes: 0 };
+    await using node = await Node.start({ port: 0, storage, logLevel: "silent" });
+    await using client = await Client.connect(node.address);
+    const { context } = await client.put("key", "seen");
+    await client.put("key", "not seen");
+    await client.delete("key", { context });
+    const { stdout } = await denamo(["export", "-p", String(node.endpoint.port)]);
+    assertEquals(JSON.parse(stdout), { key: "key", values: [{ value: "not seen" }, { deleted: true }] });
+    const between = { key: "between", values: [{ value: "a" }, { deleted: true }, { value: "b" }] };
+    await assertRoundTrip([JSON.parse(stdout), between]);
+  } finally {
+    await removeDirectory(scratch);
+  }
+});
+
 Deno.test("export: of values with the same write time, the value that readers get comes last", () => {
   const values = ["a", "b"].map((text) => ({ value: encodeUtf8(text), crc32c: 0, writtenMs: 5 }));
   const found = new GetResult({ values, context: new Uint8Array(0) });
@@ -166,6 +184,7 @@ Deno.test("import: a line that is not valid ends the import, which says how to g
     [line("e", { value: "x", expiresMs: "soon" }), /line 5: values\[0\]\.expiresMs: expected a whole number/],
     [`{"key":"e","key_base64":"ZQ==","values":[]}\n`, /line 5: expected either "key"/],
     [`{"key":"e","item":"field","values":[{"value":"x"}]}\n`, /line 5: an item needs a "type"/],
+    [line("e", { value: "x", deleted: true }), /line 5: a delete has no other field/],
   ];
   for (const [bad, says] of cases) {
     const world = await importing(LINES + bad + line("f", { value: "f" }));
@@ -188,7 +207,11 @@ Deno.test("import: imported values overwrite a key's existing values, and expire
     line("two", { value: "a" }, { value: "b", expiresMs: 5000 }, { value: "c", expiresMs: 1000 });
   const world = await importing(text, { environment });
   assertEquals(JSON.parse(world.stdout), { lines: 2, keys: 1, values: 2, expired: 2 });
-  assertEquals(world.asked, [["set", "two", {}], ["put", "two", { expiresAtMs: 5000, isImport: true }]]);
+  assertEquals(world.asked, [["set", "two", { timeoutMs: 30_000 }], ["put", "two", {
+    timeoutMs: 30_000,
+    expiresAtMs: 5000,
+    isImport: true,
+  }]]);
 });
 
 /** A world in which the first `failures` writes fail. */
@@ -235,4 +258,37 @@ Deno.test("import: after a signal, it completes the writes under way, and ends",
   const { code, stderr, store } = await denamo(["import", "keys"], world);
   assertEquals([code, [...store.keys()]], [1, ["a"]]);
   assertMatch(stderr, /stopped; to go on, add --skip 1\n$/);
+});
+
+Deno.test("import: large values are written a few at a time, so that they do not time out behind each other", async () => {
+  const value = "v".repeat(3 << 20);
+  const world = new World({
+    files: { keys: ["a", "b", "c", "d", "e"].map((key) => line(key, { value })).join("") },
+  });
+  const connect = world.connect.bind(world);
+  let [running, most] = [0, 0];
+  world.connect = async (addresses) => {
+    const client = await connect(addresses);
+    const set: NodeClient["set"] = async (...write) => {
+      most = Math.max(most, ++running);
+      for (let turn = 0; turn < 200; turn++) await Promise.resolve();
+      running--;
+      return await client.set(...write);
+    };
+    return { ...client, set };
+  };
+  assertEquals([(await denamo(["import", "keys"], world)).code, most], [0, 2]);
+});
+
+Deno.test("export: large values are read a few at a time, and small values many at a time", async () => {
+  for (const [sizeBytes, keys, expected] of [[3 << 20, 5, 2], [1, 100, 32]] as const) {
+    const world = new World({ admin: { ring: { owners: [[0]] } } });
+    const value = new Uint8Array(sizeBytes).fill(97);
+    for (let n = 0; n < keys; n++) world.store.set(`k${n}`, [value]);
+    let [written, most] = [0, 0];
+    world.out = () => {
+      most = Math.max(most, world.asked.filter(([kind]) => kind === "get").length - written++);
+    };
+    assertEquals([(await denamo(["export"], world)).code, written, most], [0, keys, expected]);
+  }
 });

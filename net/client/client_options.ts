@@ -78,6 +78,8 @@ export interface SetOptions extends CallOptions {
 export interface DeleteOptions extends Omit<SetOptions, "ttlMs" | "expiresAtMs" | "contentType"> {
   /** The causal context from an earlier read or write. Only values that it covers are deleted. Default: all values. */
   readonly context?: Uint8Array | null;
+  /** @ignore See {@link PutOptions.isImport}. */
+  readonly isImport?: boolean;
 }
 
 /** Options of `put`. */

@@ -17,20 +17,27 @@ export class GetResult {
   readonly contentTypes: readonly (string | null)[];
   /** Pass this context to `put` or `delete` to replace exactly these values. */
   readonly context: Uint8Array;
+  readonly #deletedMs: number | null;
   readonly #youngest: SiblingValue | undefined;
 
   /** @ignore */
-  constructor({ values, context }: Pick<GetSuccess, "values" | "context">) {
+  constructor({ values, context, goneMs }: Pick<GetSuccess, "values" | "context" | "goneMs">) {
     this.values = values.map(({ value }) => value);
     this.checksums = values.map(({ crc32c }) => crc32c);
     this.expiresMs = values.map(({ expiresMs }) => expiresMs ?? null);
     this.writtenMs = values.map(({ writtenMs }) => writtenMs);
     this.contentTypes = values.map(({ contentType }) => contentType ?? null);
     this.context = context;
+    this.#deletedMs = goneMs ?? null;
     this.#youngest = values.reduce<SiblingValue | undefined>(
       (youngest, one) => youngest === undefined || one.writtenMs > youngest.writtenMs ? one : youngest,
       undefined,
     );
+  }
+
+  /** @ignore For `denamo export`: the time of the latest delete among the key's siblings; null if there is none. */
+  get deletedMs(): number | null {
+    return this.#deletedMs;
   }
 
   /** The key's value, or the most recently written value if there are several. Undefined if the key is missing. */

@@ -91,7 +91,7 @@ const KNOWN = {
   } satisfies Shapes<ConnectOptions>,
   get: { ...CALL, r: number, sloppy: flag } satisfies Shapes<GetOptions>,
   set: SET,
-  delete: { ...CALL, w: number, sloppy: flag, context } satisfies Shapes<DeleteOptions>,
+  delete: { ...CALL, w: number, sloppy: flag, context, isImport: flag } satisfies Shapes<DeleteOptions>,
   put: { ...SET, context, isImport: flag } satisfies Shapes<PutOptions>,
   update: { ...CALL, ttlMs: nullable(number), w: number, sloppy: flag, r: number } satisfies Shapes<
     UpdateOptions

@@ -289,8 +289,8 @@ Deno.test("planted bug: a decoder does not read all bytes of a message; the code
 });
 
 Deno.test("a message that announces more items than its body can hold is refused before memory is allocated for them", () => {
-  const body = new Uint8Array(8);
-  new DataView(body.buffer).setUint32(4, 0xffff_ffff);
+  const body = new Uint8Array(16);
+  new DataView(body.buffer).setUint32(12, 0xffff_ffff);
   assertThrows(() => readMessage(GOT, raw(GOT.number, body)), WireError, "cut short");
 });
 
