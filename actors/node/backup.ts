@@ -13,14 +13,14 @@
 
 import { isAbsolute, relative, resolve } from "node:path";
 import type { BackupOutcome } from "../operator/backups.ts";
-import { type Disk, DiskError, type Environment } from "../runtime/environment.ts";
+import { type Disk, DiskError, type Environment, type Lock } from "../runtime/environment.ts";
 import { namesIn } from "../runtime/tree_disk.ts";
 import { EngineError, type EngineStats } from "../../storage/engine.ts";
 import { storeDirectory } from "../../storage/engines.ts";
 import { makeDurableDirectory } from "../../storage/files.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import { type BackupManifest, type NewManifest, writeManifest } from "./backup_manifest.ts";
-import { copyFiles, filesBelow, isEmpty, type OnProgress, removeTree } from "./directories.ts";
+import { claimEmpty, copyFiles, filesBelow, isEmpty, type OnProgress, removeTree } from "./directories.ts";
 import { journalDirectory, loadVote, markAsBackup } from "./data_directory.ts";
 import { nestingProblem } from "./occupied.ts";
 import type { Settings } from "./options.ts";
@@ -44,10 +44,13 @@ export async function backUp(
   onProgress: OnProgress,
 ): Promise<BackupOutcome> {
   const { settings, environment: { disk, log } } = source;
+  let claim: Lock | null = null;
   try {
     const problem = problemOf(settings, disk, directory);
     if (problem !== null) return problem;
     await makeDurableDirectory(disk, directory);
+    claim = claimEmpty(disk, directory);
+    if (claim === null) return { ok: false, code: "not-empty", message: `another backup uses ${directory}` };
     const manifest = isNear(disk, settings.path, directory)
       ? await fill(source, directory, onProgress)
       : await copyAway(source, directory, onProgress);
@@ -58,10 +61,12 @@ export async function backUp(
     return { ok: true, directory, files: files.length, sizeBytes, keys };
   } catch (error) {
     log.error("a backup could not be made", { directory, error: String(error) });
-    discard(source, directory);
+    discard(source, directory, claim);
+    claim = null;
     if (!(error instanceof EngineError || error instanceof DiskError)) throw error;
     return { ok: false, code: "disk", message: error.message };
   } finally {
+    claim?.release();
     clearSnapshot(source);
   }
 }
@@ -70,10 +75,18 @@ export async function backUp(
 function discard(
   { settings: { engine }, environment: { disk, log } }: BackupSource,
   directory: string,
+  claim: Lock | null,
 ): void {
   try {
-    for (const part of [journalDirectory(directory), storeDirectory(directory, engine)]) {
-      removeTree(disk, part);
+    try {
+      // Without the claim this backup has written nothing, and the files may belong to another one.
+      if (claim !== null) {
+        for (const part of [journalDirectory(directory), storeDirectory(directory, engine)]) {
+          removeTree(disk, part);
+        }
+      }
+    } finally {
+      claim?.release();
     }
     if (namesIn(disk, directory)?.length === 0) disk.remove(directory);
   } catch (error) {

@@ -1,6 +1,6 @@
 /** Lists, copies and removes directories with everything in them. */
 
-import type { Disk, DiskFile, Environment } from "../runtime/environment.ts";
+import { type Disk, DiskError, type DiskFile, type Environment, type Lock } from "../runtime/environment.ts";
 import { sleep } from "../runtime/periodic.ts";
 import { namesIn, parentOf } from "../runtime/tree_disk.ts";
 import { makeDurableDirectory, writeAll } from "../../storage/files.ts";
@@ -27,6 +27,33 @@ export function contentsOf(disk: Disk, directory: string): string[] {
 
 export function isEmpty(disk: Disk, directory: string): boolean {
   return contentsOf(disk, directory).length === 0;
+}
+
+/**
+ * Lock an empty directory, so that two processes do not fill it at the same time. Returns null if another process has
+ * the lock, or has filled the directory. `release` also removes the lock file, and never throws.
+ */
+export function claimEmpty(disk: Disk, directory: string): Lock | null {
+  const path = `${directory}/${LOCK}`;
+  let lock: Lock | null = null;
+  try {
+    lock = disk.lock(path);
+  } catch (error) {
+    if (!(error instanceof DiskError)) throw error;
+    if (error.code === "locked") return null;
+    // Some network file systems have no locks. They are still a place for a backup.
+  }
+  const release = () => {
+    try {
+      lock?.release();
+      disk.remove(path);
+    } catch {
+      // A lock file that stays does no harm: no manifest lists it.
+    }
+  };
+  if (contentsOf(disk, directory).every((name) => name === LOCK)) return { release };
+  release();
+  return null;
 }
 
 /** All files in a directory and its subdirectories, ordered by name, without lock files and `lost+found`. */

@@ -180,3 +180,25 @@ Deno.test("restore: the advised command starts the node with its address, its se
     Deno.removeSync(scratch, { recursive: true });
   }
 });
+
+withBackup(
+  "of two backups into one directory at the same time, one is refused, and the other is intact",
+  async (scratch, port) => {
+    await onNode(`${scratch}/other`, "lsm", async (other) => {
+      await using one = await Client.connect(`127.0.0.1:${port}`);
+      await using two = await Client.connect(other.address);
+      const directory = `${scratch}/deep/down/both`;
+      const outcomes = await Promise.all([one, two].map(async (client) => {
+        const begun = await client.admin("backup", { directory });
+        assert(begun.ok);
+        while (true) {
+          const state = await client.admin("backupProgress", { number: begun.number });
+          assert(state.ok);
+          if (state.outcome !== null) return state.outcome.ok ? "made" : state.outcome.code;
+        }
+      }));
+      assertEquals(outcomes.sort(), ["made", "not-empty"]);
+      assertEquals((await denamo(["storage", "verify", directory])).code, 0);
+    });
+  },
+);
