@@ -11,7 +11,7 @@ import { onFiles, showDamage } from "./storage.ts";
 type Restored = Restoration & { readonly path: string };
 
 const CONNECT_ANEW =
-  "this is a new cluster: applications fail with wrong-cluster until they connect anew, so restart them\n";
+  "this is a new cluster: applications fail with wrong-cluster until they connect anew, so restart them";
 
 export const restore = command({
   name: "restore",
@@ -45,10 +45,11 @@ export const restore = command({
     const members = all.map(({ manifest: { files: _, flags: _flags, ...manifest }, damage, path }) => (
       { restored: damage.length === 0, path, damage, ...manifest }
     ));
-    const result = flags.all ? { restored: isDone, isOneCluster, members, notHere } : members[0];
+    const notice = flags.all && isDone ? CONNECT_ANEW : undefined;
+    const result = flags.all ? { restored: isDone, isOneCluster, members, notHere, notice } : members[0];
     const inWords = (_: unknown, paint: Paint) =>
       all.map((one) => showRestoration(one, paint)).join("") + showRest(all, notHere, isOneCluster, paint) +
-      (flags.all && isDone ? CONNECT_ANEW : "");
+      (notice === undefined ? "" : `${notice}\n`);
     show(flags, context, result, inWords);
     return isDone ? EXIT.done : EXIT.failed;
   },
