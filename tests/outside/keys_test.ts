@@ -10,7 +10,10 @@ import type { Terminal } from "../../cli/terminal.ts";
 import { Client } from "../../net/client/client.ts";
 import { denamo, freePorts, Scratch, Server, until } from "./harness.ts";
 
-const [OLD, NEW] = ["o".repeat(40), "n".repeat(40)] as [string, string];
+const [OLD, NEW] = [
+  "Zq4vT8mKx1RbN7cWy3HdF6sLp0GaJ9eUo2XiC5nB",
+  "h7Ys2PwE9kDu4MzA1rVf6TjQ0xLc8NgB3oSi5KmW",
+] as const;
 
 Deno.test("a cluster's secret can be changed while clients write, and the old secret is refused afterwards", async () => {
   using scratch = new Scratch();
@@ -25,9 +28,7 @@ Deno.test("a cluster's secret can be changed while clients write, and the old se
   });
   try {
     for (const server of servers) await server.serving();
-    await using client = await Client.connect(addresses, { secrets: [NEW, OLD] }).catch(() =>
-      Client.connect(addresses, { secrets: [OLD, NEW] })
-    );
+    await using client = await Client.connect(addresses, { secrets: [NEW, OLD] });
     await until("two members", async () => (await client.admin("status", {})).alive === 2);
     let isOver = false;
     const failures: unknown[] = [];
