@@ -73,7 +73,7 @@ function copyDirectory(from: string, to: string): void {
 
 function flipBit(path: string, position: number): void {
   const bytes = Deno.readFileSync(path);
-  bytes[position]! ^= 4;
+  bytes[position - position % 8]! ^= 4; // a byte at a multiple of 8 is never the padding of a record
   Deno.writeFileSync(path, bytes);
 }
 
