@@ -112,6 +112,11 @@ Deno.test("each pod of the StatefulSet starts a node that the others and its pro
   }
 });
 
+Deno.test("the address of a proxy reaches the node from the command line", async () => {
+  const node = await started("server --http-port 9001 --http-url https://example.com/denamo/", {});
+  assertEquals(node.http?.url, "https://example.com/denamo/");
+});
+
 Deno.test("every command in RUNNING.md is valid, and every file that the page names exists", () => {
   const lines = [...PAGE.matchAll(/^```sh\n(.*?)^```$/gms)].flatMap(([, block]) => block!.split("\n"));
   const given = [...lines, ...PAGE.matchAll(/`(denamo [^`]+)`/g).map(([, line]) => line!)]
