@@ -258,7 +258,8 @@ async function missedByTheSleeper(
 ): Promise<{ acknowledged: number; missed: number }> {
   const found = { acknowledged: 0, missed: 0 };
   const quorum = { n: 3, r: 1, w: 3, sloppy: false };
-  for (let delayMs = 0; delayMs < 5 && found.missed === 0; delayMs += 0.5) {
+  // The vote begins after about 4 ms, when the members have reached the new node at its address.
+  for (let delayMs = 4; delayMs < 9 && found.missed === 0; delayMs += 0.5) {
     await onStage({ nodes: 3, node: { quorum } }, async (stage) => {
       const { cluster, world, sleep } = stage;
       const { client: outsider } = await loner(stage, { quorum });
