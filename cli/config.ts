@@ -88,7 +88,12 @@ export const FIELDS = {
   "resp.host": defaulted(
     kind.host,
     "127.0.0.1",
-    "Address to listen on for Redis clients; any address but loopback needs a secret and users",
+    "Address to listen on for Redis clients; any address but loopback needs a secret, users and a certificate",
+  ),
+  "resp.plaintext": defaulted(
+    kind.boolean,
+    false,
+    "Whether Redis clients on other machines may connect without TLS, which exposes their passwords",
   ),
   "http.port": unset(
     kind.port,
@@ -105,7 +110,11 @@ export const FIELDS = {
     "none",
     "Address at which browsers reach the HTTP port through a proxy",
   ),
-  "http.certificate": unset(kind.name("FILE"), "none", "Certificate for HTTPS (PEM)"),
+  "http.certificate": unset(
+    kind.name("FILE"),
+    "none",
+    "Certificate for HTTPS, and for TLS at the Redis port (PEM)",
+  ),
   "http.key": unset(kind.name("FILE"), "none", "Its private key (PEM)"),
   "http.authority": unset(
     kind.name("FILE"),

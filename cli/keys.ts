@@ -21,7 +21,7 @@ const LOOK_MS = 2_000;
 
 const string = text(65_536, 1);
 
-export type NodeKeys = Pick<NodeOptions, "secrets" | "http">;
+export type NodeKeys = Pick<NodeOptions, "secrets" | "http" | "resp">;
 
 /**
  * Read the cluster's secrets from `DENAMO_SECRET`, or from the file `path`. There are two secrets while the cluster
@@ -64,21 +64,27 @@ function readUser(content: string, source: string): ConnectOptions {
   }
 }
 
-/** Read the node's secrets and HTTP certificates. Throws if a file is unreadable, or other users can read a secret. */
+/** Read the node's secrets and certificates. Throws if a file is unreadable, or other users can read a secret. */
 export function nodeKeysFrom(terminal: Terminal, config: Config): NodeKeys {
   const secrets = secretsFrom(terminal, config["secret.path"]);
-  const { "http.port": port, "http.certificate": certificate, "http.key": key } = config;
-  if (port === undefined) return { secrets };
-  const authority = config["http.authority"];
-  const http = given({
-    port,
-    host: config["http.host"],
-    url: config["http.url"],
+  const { "http.port": httpPort, "resp.port": respPort } = config;
+  if (httpPort === undefined && respPort === undefined) return { secrets };
+  const { "http.certificate": certificate, "http.key": key, "http.authority": authority } = config;
+  const files = {
     certificate: certificate && terminal.readFile(certificate),
     key: key && terminal.readSecret(key),
+  };
+  const http = httpPort === undefined ? undefined : given({
+    port: httpPort,
+    host: config["http.host"],
+    url: config["http.url"],
+    ...files,
     authority: authority && terminal.readFile(authority),
   });
-  return { secrets, http };
+  const resp = respPort === undefined
+    ? undefined
+    : given({ port: respPort, host: config["resp.host"], plaintext: config["resp.plaintext"], ...files });
+  return given({ secrets, http, resp });
 }
 
 /**

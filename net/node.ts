@@ -16,6 +16,7 @@ import { refuseSecondProcess } from "../actors/node/saved_addresses.ts";
 import { openHttpOf } from "./http/http_options.ts";
 import { HttpPort } from "./http/http_port.ts";
 import { TraceExport } from "./http/trace_export.ts";
+import { RedisTls } from "./resp/redis_tls.ts";
 import { listen } from "./native/listener.ts";
 import { NODE_CORES } from "../actors/node/cores.ts";
 import { PROTOCOL_VERSION, type Version } from "../actors/runtime/protocol_version.ts";
@@ -52,17 +53,19 @@ export class Node implements AsyncDisposable {
   readonly #system: ActorSystem;
   readonly #state: NodeState;
   readonly #http: HttpPort | null;
+  readonly #redisTls: RedisTls | null;
   #stopping: Promise<void> | null = null;
 
   /** @ignore */
   private constructor(
     { system, journal, state }: Materials,
-    { socket: { endpoint }, http, traces }: Ports,
+    { socket: { endpoint }, http, redisTls, traces }: Ports,
     log: CountedLog,
   ) {
     this.#system = system;
     this.#state = state;
     this.#http = http;
+    this.#redisTls = redisTls;
     this.id = state.facts.nodeId;
     this.endpoint = endpoint;
     this.address = state.facts.address;
@@ -127,14 +130,15 @@ export class Node implements AsyncDisposable {
   }
 
   /**
-   * Use other secrets, or another certificate for HTTP, while the node serves. Processes that know none of the new
-   * secrets are disconnected. If the secrets cannot be used, the call rejects, and the node keeps the old ones.
+   * Use other secrets, or another certificate for HTTP and Redis, while the node serves. Processes that know none of
+   * the new secrets are disconnected. If the secrets cannot be used, the call rejects, and the node keeps the old ones.
    */
-  async renew({ secrets = [], http }: Pick<NodeOptions, "secrets" | "http">): Promise<void> {
+  async renew({ secrets = [], ...ports }: Pick<NodeOptions, "secrets" | "http" | "resp">): Promise<void> {
     const problem = secretProblem(secrets);
     if (problem !== null) throw new RangeError(problem);
     if (secrets.length > 0) await renew(this.#state.environment, { secrets });
-    if (http !== undefined) this.#http?.renew(http);
+    if (ports.http !== undefined) this.#http?.renew(ports.http);
+    this.#redisTls?.renew(ports);
   }
 
   /** Make an actor crash, as a bug would. For tests. */
@@ -170,14 +174,16 @@ async function serve(
   native: Pick<Ports, "socket" | "openNetwork" | "core">,
 ): Promise<Ports> {
   const { env, reserve, budget, state, tracer, system } = materials;
+  const redisTls = RedisTls.of({ resp, ...httpOptions && { http: httpOptions } });
   const traces = tracing === undefined ? null : exportOf(tracing, env, native.openNetwork, tracer);
   const openHttp = openHttpOf(httpOptions);
   const http = httpOptions === undefined ? null : await HttpPort.open(httpOptions, env.log);
+  if (http !== null) http.hasUsers = materials.settings.keys.secrets.length > 0;
   void system.terminated.then(() => http?.close());
   if (openHttp !== null) {
     env.log.warn("other machines can read this node's metrics without encryption", { open: openHttp });
   }
-  const ports = { ...native, resp, http, openHttp, traces };
+  const ports = { ...native, resp, redisTls, http, openHttp, traces };
   await system.start(nodeTree(partsOf(materials, outsideOf(materials, ports))));
   reserve.keep();
   if (state.settings.advertise !== undefined) watchOwnAddress(state, system);

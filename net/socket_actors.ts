@@ -23,6 +23,7 @@ import { end } from "../actors/node/state.ts";
 import { askAt } from "./operator_requests.ts";
 import { RequestFigures } from "./request_figures.ts";
 import { redisPort } from "./resp/redis_port.ts";
+import type { RedisTls } from "./resp/redis_tls.ts";
 import { ControlCodec } from "./wire/control_codec.ts";
 import { identify } from "./wire/greet.ts";
 import type { Refused } from "./wire/messages/handshake_messages.ts";
@@ -45,6 +46,8 @@ export interface Ports {
   /** The plain network, without the encryption layer that members use among themselves. */
   readonly openNetwork: Network;
   readonly resp: NodeOptions["resp"];
+  /** The certificate of the Redis port. Null if the port has none. */
+  readonly redisTls: RedisTls | null;
   readonly http: HttpPort | null;
   /** The HTTP address that other machines can use without encryption; null if there is none. */
   readonly openHttp: string | null;
@@ -80,7 +83,11 @@ export function outsideOf(materials: Materials, ports: Ports): Outside {
     dashboard: httpPort && dashboardOf(httpPort.options, facts.address),
     others: otherNodes,
     onRequest: (elapsedMs) => figures.durations.observe(elapsedMs),
-    status: () => ({ openHttp, certificates: httpPort?.certificates ?? [], traces: traces?.status ?? null }),
+    status: () => ({
+      openHttp,
+      certificates: [httpPort, ports.redisTls].find((port) => port?.certificates.length)?.certificates ?? [],
+      traces: traces?.status ?? null,
+    }),
     peers: peers({
       facts,
       control,
@@ -152,7 +159,7 @@ export function outsideOf(materials: Materials, ports: Ports): Outside {
 /** The actors that serve HTTP and Redis clients. */
 function otherPorts(
   { settings, env, isSimulated, access, state }: Materials,
-  { openNetwork, http: httpPort, resp }: Ports,
+  { openNetwork, http: httpPort, resp, redisTls }: Ports,
   figures: RequestFigures,
 ): readonly AnyActorSpec[] {
   const { nodeId: node, address } = state.facts;
@@ -166,7 +173,8 @@ function otherPorts(
     ports.push(redisPort({
       ...common,
       node,
-      endpoint: { host: "127.0.0.1", ...resp },
+      endpoint: { host: resp.host ?? "127.0.0.1", port: resp.port },
+      tls: redisTls,
       network: openNetwork,
       ring: () => state.ring,
       hasUsers: settings.keys.secrets.length > 0,

@@ -60,11 +60,8 @@ export interface NodeOptions {
     /** Disk space to reserve for restarts and membership changes on a full disk. Default 72 MiB; 0 reserves none. */
     readonly reserveBytes?: number;
   };
-  /**
-   * A port for Redis clients. `host` is the address to listen on, by default `127.0.0.1`. Other machines can use it
-   * only if the cluster has a secret and users. Default none.
-   */
-  readonly resp?: { readonly port: number; readonly host?: string } | undefined;
+  /** A port for Redis clients. Default none. */
+  readonly resp?: RespOptions | undefined;
   /** A port for HTTP, with a dashboard, an API, and `/healthz`, `/readyz` and `/metrics`. Default none. */
   readonly http?: HttpOptions;
   /**
@@ -82,6 +79,20 @@ export interface NodeOptions {
    * nothing: the node only repeats them in the commands that it advises, which every user can read. Default none.
    */
   readonly flags?: Readonly<Record<string, string>>;
+}
+
+/** The options of the Redis port. Other machines can use it only if the cluster has a secret and users. */
+export interface RespOptions {
+  /** The port to listen on. */
+  readonly port: number;
+  /** The address to listen on. Any address but loopback needs a certificate, or `plaintext`. Default `127.0.0.1`. */
+  readonly host?: string;
+  /** The certificate for clients that use TLS, as the text of a PEM file. Default: that of the HTTP port. */
+  readonly certificate?: string;
+  /** The private key of the certificate, as the text of a PEM file. */
+  readonly key?: string;
+  /** Whether other machines may connect without TLS, so that the network sees their passwords. Default false. */
+  readonly plaintext?: boolean;
 }
 
 /** The options of the HTTP port: its address, its certificate, and who may read the metrics. */
@@ -114,7 +125,7 @@ export function settingsOf(options: NodeOptions) {
   validateOptions(options);
   const { host = "127.0.0.1", port = 3001, secrets = [], advertise, seeds = [], cluster = "denamo" } =
     options;
-  const { zone = "default", weight = 1, partitions = 256, conflicts = "siblings", resp } = options;
+  const { zone = "default", weight = 1, partitions = 256, conflicts = "siblings" } = options;
   const { quorum = {}, heartbeat = {}, storage = {} } = options;
   const { n = 3, r = 2, w = 2, sloppy = true } = quorum;
   const { fanout = 2, interval: intervalMs = 500 } = heartbeat;
@@ -127,14 +138,9 @@ export function settingsOf(options: NodeOptions) {
   if (advertise !== undefined && parseAddress(advertise) === null) {
     throw new RangeError(`advertise: ${advertise} is not host:port`);
   }
-  const problem = secretProblem(secrets) ?? hostProblem(host, advertise, secrets.length > 0);
+  const problem = secretProblem(secrets) ?? hostProblem(host, advertise, secrets.length > 0) ??
+    respProblem(options);
   if (problem !== null) throw new RangeError(problem);
-  if (resp?.host !== undefined && !isLoopback(resp.host) && secrets.length === 0) {
-    throw new RangeError(
-      `resp.host: other machines can reach ${resp.host}, so clients must log in. This needs a cluster secret: ` +
-        `make one with "denamo secret new FILE", start every node with --secret-path FILE, and add users`,
-    );
-  }
   return {
     host,
     keys: { secrets },
@@ -175,4 +181,17 @@ export function secretProblem(secrets: readonly string[]): string | null {
   if (!secrets.some((secret) => isGuessable(secret, LIMITS.secretChars))) return null;
   return `the cluster's secret is easy to guess: it needs at least ${LIMITS.secretChars} characters, and they must ` +
     `be random; make one with "denamo secret new FILE"`;
+}
+
+/** Returns why a node may not open its Redis port; null if it may. */
+export function respProblem({ resp, http, secrets = [] }: NodeOptions): string | null {
+  if (resp?.host === undefined || isLoopback(resp.host)) return null;
+  const reason = `resp.host: other machines can reach ${resp.host}, so`;
+  if (secrets.length === 0) {
+    return `${reason} clients must log in. This needs a cluster secret: ` +
+      `make one with "denamo secret new FILE", start every node with --secret-path FILE, and add users`;
+  }
+  if (resp.plaintext === true || (resp.certificate ?? http?.certificate) !== undefined) return null;
+  return `${reason} their passwords need TLS: set http.certificate and http.key ("denamo certificate new" makes ` +
+    "them). If nobody can listen in on your network, you may set resp.plaintext instead";
 }

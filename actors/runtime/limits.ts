@@ -37,7 +37,7 @@ export const LIMITS = {
    * far above `objectBytes`, because a read may have to return different siblings from every replica.
    */
   messageBytes: 256 * MIB,
-  /** Maximum size of a frame during the handshake. It is small, because the sender is not authenticated yet. */
+  /** Maximum size of a frame during the handshake, and of all commands or replies before a Redis client logs in. */
   handshakeBytes: 4 * KIB,
   /** How deep arrays and maps may be nested in a decoded msgpack value. */
   msgpackDepth: 32,
@@ -122,7 +122,7 @@ export const LIMITS = {
   defaultDeadlineMs: 5_000,
   /** Maximum size of the text that is buffered for standard output or standard error. Further text is dropped. */
   outputBytes: 1 * MIB,
-  /** A connection is closed if its handshake takes longer than this. */
+  /** A connection is closed if its handshake and its login take longer than this. This holds at every port. */
   handshakeMs: 5_000,
   /**
    * Connections that are not authenticated yet. At the limit, each new connection evicts an older one. The evicted
@@ -131,11 +131,6 @@ export const LIMITS = {
   newcomers: 4_096,
   /** Concurrent TLS handshakes per IP address. Further handshakes wait. Applies only if the cluster has a secret. */
   handshakesPerAddress: 32,
-  /**
-   * How long a new connection may be queued for its TLS handshake before it is closed. The time is long on purpose: a
-   * queued connection costs no CPU, but closing it makes an attacker reconnect at once, which does cost CPU.
-   */
-  handshakeWaitMs: 30_000,
   /** A failed TLS handshake keeps counting towards `handshakesPerAddress` for this long, to slow down attackers. */
   failedHandshakeMs: 2_000,
   /** When file descriptors run out, the node may close a connection whose handshake has stalled for this long. */

@@ -1,6 +1,6 @@
 import { JAEGER } from "../../net/http/trace_export.ts";
 import type { NodeOptions } from "../../net/node.ts";
-import { hostProblem, secretProblem } from "../../actors/node/options.ts";
+import { hostProblem, respProblem, secretProblem } from "../../actors/node/options.ts";
 import { shellWord } from "../../actors/runtime/shell_word.ts";
 import { formatAddress } from "../../actors/runtime/address.ts";
 import { command, CommandError, type Context, EXIT, given, reasonOf } from "../command.ts";
@@ -42,6 +42,7 @@ export const server = command({
     }
     const hasSecret = keys.secrets!.length > 0;
     const problem = secretProblem(keys.secrets!) ?? hostProblem(config.host, config.advertise, hasSecret) ??
+      respProblem(keys) ??
       await wrongDirectory(flags, config, context);
     if (problem !== null) throw new CommandError(problem, EXIT.usage);
     const others = otherAuthorities(terminal.variables());
@@ -159,7 +160,7 @@ async function wrongDirectory(
   ].join("\n");
 }
 
-/** The configuration as `Node.start` expects it, without secrets and certificates. */
+/** The configuration as `Node.start` expects it, without the secrets and the ports that have certificates. */
 function nodeOptions(config: settings.Config): NodeOptions {
   const { host, port, advertise, cluster, seeds, zone, weight, partitions, conflicts } = config;
   const { "quorum.n": n, "quorum.r": r, "quorum.w": w, "quorum.sloppy": sloppy } = config;
@@ -176,9 +177,6 @@ function nodeOptions(config: settings.Config): NodeOptions {
       persist: config["storage.persist"],
       reserveBytes: config["storage.reserve"] * settings.MIB,
     }),
-    resp: config["resp.port"] === undefined
-      ? undefined
-      : { port: config["resp.port"], host: config["resp.host"] },
     tracing: endpoint === undefined ? undefined : { endpoint, sample: config["tracing.sample"] },
     logLevel: config["log.level"],
     logFormat: config["log.format"],

@@ -61,7 +61,10 @@ export function admit(request: HttpRequest, admission: Admission): User | null {
   }
   const login = readBasic(authorization);
   const user = login && admission.access.logIn(login.name, login.password);
-  if (user !== null) return user;
+  if (user !== null) {
+    request.onLogin?.();
+    return user;
+  }
   if (login !== null) {
     const what = { audit: "refusal", remote: request.remote, code: "stranger" };
     admission.log.info("refused an HTTP request: wrong password, or no such user", what);

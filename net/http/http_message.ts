@@ -20,6 +20,8 @@ export interface HttpRequest {
   body(name: string, mostBytes: number): Promise<Uint8Array>;
   /** Reserve memory for a part of a request or an answer. Returns false if too much memory is reserved already. */
   hold(sizeBytes: number): boolean;
+  /** Report that the client has logged in. Its connection then loses the limits for strangers. */
+  onLogin?(): void;
 }
 
 export type SendText = (text: string) => void;

@@ -24,7 +24,7 @@ export function dashboardOf(
 }
 
 /** Throws if a TLS certificate or key is invalid. Without this check, the server would start but refuse all clients. */
-export function validate({ certificate, key, authority }: HttpOptions): void {
+export function validate({ certificate, key, authority }: Omit<HttpOptions, "port">): void {
   if ((certificate === undefined) !== (key === undefined)) {
     throw new RangeError("http.certificate and http.key need each other: set both, or neither");
   }

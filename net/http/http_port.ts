@@ -5,6 +5,8 @@
  * even while the node still reads its data. Without an answer, Kubernetes would restart the node.
  *
  * It uses `node:http`, because `Deno.serve` sets no time limit for a request.
+ *
+ * A client that must log in is a stranger until it has done so (`strangers.ts`).
  */
 
 import { once } from "node:events";
@@ -22,13 +24,14 @@ import { certificatesOf, secureOptions, validate } from "./http_options.ts";
 import type { HttpOptions } from "../../actors/node/options.ts";
 import { failed, type HttpAnswer, HttpError, type HttpRequest, NO_MEMORY } from "./http_message.ts";
 import { readPublicUrl, withoutRoot } from "./proxy.ts";
+import { Stranger } from "./strangers.ts";
 import { ALIVE, ALIVE_PATH } from "./monitoring_routes.ts";
 
 type Socket = IncomingMessage["socket"];
 
 export type Answerer = (request: HttpRequest) => HttpAnswer | Promise<HttpAnswer>;
 
-/** The time limits for the headers (and a TLS handshake), and for a whole request. */
+/** The time limits for the headers, and for a whole request. */
 const REQUEST_LIMITS = { headersMs: 10_000, requestMs: 60_000 };
 /**
  * A keep-alive connection is closed if no new request begins within this time after the last answer. Proxies usually
@@ -54,6 +57,8 @@ const UNREAD_BYTES = 1024 * 1024;
 
 interface Connection {
   readonly client: HttpClient;
+  /** The limits for a client that has not logged in. Null if the client need not log in. */
+  readonly stranger: Stranger | null;
   /** The answers that are not completely sent yet. */
   readonly waiting: Set<ServerResponse>;
   /** Whether the client has sent an invalid request. If so, its further requests on this connection are ignored. */
@@ -69,6 +74,8 @@ export class HttpPort {
   certificates: readonly CertificateStatus[];
   /** The address at which browsers reach this port through a proxy; null if none is set. */
   readonly publicUrl: URL | null;
+  /** Whether the cluster has a secret. If so, clients on this machine must log in, too. */
+  hasUsers = false;
   readonly #server: Server;
   readonly #secure: SecureServer | null;
   /** The open connections. The first one has been unused for the longest time. */
@@ -94,7 +101,7 @@ export class HttpPort {
     };
     this.#secure = options.certificate === undefined
       ? null
-      : createSecureServer({ ...limits, handshakeTimeout: headersMs, ...secureOptions(options) });
+      : createSecureServer({ ...limits, handshakeTimeout: LIMITS.handshakeMs, ...secureOptions(options) });
     const server = this.#server = this.#secure ?? createServer(limits);
     server.on(
       this.#secure === null ? "connection" : "secureConnection",
@@ -156,7 +163,15 @@ export class HttpPort {
     const isFull = this.#connections.size >= MOST_CONNECTIONS || !spareDescriptors.keepOneFree();
     if (isFull && !this.#closeUnused()) return void socket.destroy();
     const client = clientOf(socket);
-    this.#connections.set(socket, { client, waiting: new Set(), isOver: false, last: Promise.resolve() });
+    const isTrusted = client.isCertified || client.isLocal && !this.hasUsers;
+    const stranger = isTrusted ? null : new Stranger(socket, (error) => this.#onBadRequest(error, socket));
+    this.#connections.set(socket, {
+      client,
+      stranger,
+      waiting: new Set(),
+      isOver: false,
+      last: Promise.resolve(),
+    });
     socket.once("close", () => this.#connections.delete(socket));
   }
 
@@ -186,7 +201,7 @@ export class HttpPort {
       if (doubt !== null) {
         const failure = { code: "bad-request", message: doubt, definite: true };
         writeAnswer(response, failed(failure, { connection: "close" }));
-      } else if (!socket.destroyed) await this.#serve(request, response, connection.client, mustContinue);
+      } else if (!socket.destroyed) await this.#serve(request, response, connection, mustContinue);
       await rest(request);
       connection.waiting.delete(response);
     };
@@ -199,9 +214,10 @@ export class HttpPort {
   async #serve(
     request: IncomingMessage,
     response: ServerResponse,
-    client: HttpClient,
+    { client, stranger }: Connection,
     mustContinue: boolean,
   ): Promise<void> {
+    if (stranger?.isAnswered) return; // the connection is closing
     const ended = new Promise<void>((resolve) => {
       response.once("finish", resolve);
       response.once("close", resolve);
@@ -217,7 +233,14 @@ export class HttpPort {
       if (mustContinue) response.writeContinue();
     };
     try {
-      const answer = await this.#answerTo(requestOf(request, client, hold, onRead));
+      const answer = await this.#answerTo({
+        ...requestOf(request, client, hold, onRead),
+        onLogin: () => stranger?.onLogin(),
+      });
+      if (stranger?.isLoggedIn === false) {
+        stranger.isAnswered = true;
+        response.setHeader("connection", "close");
+      }
       if (response.destroyed || request.socket.destroyed) return;
       if (writeAnswer(response, answer)) await this.#stream(response, answer.begin!, ended);
       else await ended;
@@ -263,7 +286,8 @@ export class HttpPort {
 
   /** Refuse a request that is not valid HTTP, or did not arrive in time. */
   #onBadRequest({ code, message }: Error & { readonly code?: string }, socket: Socket): void {
-    const waiting = this.#connections.get(socket)?.waiting ?? new Set();
+    const waiting = this.#connections.get(socket)?.waiting;
+    if (waiting === undefined) return void socket.destroy(); // its TLS handshake has failed, or taken too long
     const [first] = waiting;
     // If an earlier request is unanswered, close without an error: the client would mistake it for that answer.
     const isEarlier = waiting.size > 1 || first !== undefined && (first.req.complete || first.headersSent);

@@ -25,9 +25,9 @@ const LARGEST_BUFFER_BYTES = 64 * 1024;
 const INLINE_BYTES = 64 * 1024;
 /** The maximum size of a line that holds only a length, such as `$3`. A valid line is much shorter. */
 const LENGTH_LINE_BYTES = 32;
-/** Before a client has logged in, these limits apply to the number and the size of its arguments, as in Redis. */
+/** Before a client has logged in, these limits apply to the number and the size of its arguments. */
 const STRANGER_ARGUMENTS = 10;
-const STRANGER_ARGUMENT_BYTES = 16 * 1024;
+const STRANGER_ARGUMENT_BYTES = LIMITS.handshakeBytes;
 /** The memory overhead that is charged for each argument, so that even empty arguments count towards the size limit. */
 export const ARGUMENT_OVERHEAD_BYTES = 128;
 
@@ -139,7 +139,10 @@ export class CommandReader {
     if (this.#bytes[end] !== CR || this.#bytes[end + 1] !== LF) {
       throw new ProtocolError("invalid bulk length");
     }
-    const argument = this.#slab.take(this.#argumentBytes);
+    // A client that has not logged in gets no slab, which is larger than all that it may send.
+    const argument = this.isTrusted
+      ? this.#slab.take(this.#argumentBytes)
+      : new Uint8Array(this.#argumentBytes);
     argument.set(this.#bytes.subarray(this.#at, end));
     this.#arguments.push(argument);
     this.#at = end + 2;

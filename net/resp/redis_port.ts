@@ -17,6 +17,7 @@ import { Requests } from "../port_requests.ts";
 import type { PortProtocol } from "../../actors/coordinator/coordinator_protocol.ts";
 import type { About } from "../../actors/gossiper/facts.ts";
 import { Cursors } from "./cursors.ts";
+import type { RedisTls } from "./redis_tls.ts";
 import { ReplyError } from "./reply.ts";
 import { Session } from "./session.ts";
 
@@ -48,8 +49,10 @@ export type RedisPortProtocol = PortProtocol & ProtocolOf<typeof REDIS_PORT_MESS
 
 export interface RedisPortOptions {
   readonly endpoint: Endpoint;
-  /** The network to listen on. It is not encrypted, because Redis clients do not know the cluster's secret. */
+  /** The network to listen on. It does not use the cluster's secret, because Redis clients do not know it. */
   readonly network: Pick<Network, "listen">;
+  /** Offers TLS to clients. Default none. */
+  readonly tls?: Pick<RedisTls, "secure"> | null;
   readonly node: NodeId;
   readonly version: string;
   readonly ring: () => Ring;
@@ -146,7 +149,11 @@ export class Server {
   async serve(connection: Connection): Promise<void> {
     if (this.sessions.size >= LIMITS.connections && !this.makeRoom()) return connection.close();
     connection.takeTurns?.();
-    const session = new Session(++this.connectionCount, connection, this);
+    const session = new Session(
+      ++this.connectionCount,
+      this.options.tls?.secure(connection) ?? connection,
+      this,
+    );
     this.sessions.add(session);
     try {
       await session.run();
@@ -173,8 +180,9 @@ export class Server {
   }
 
   /**
-   * Send a failure for each request whose deadline has passed. Disconnect clients that do not read their replies. When
-   * this node can no longer serve, disconnect the current clients, so that Sentinel clients switch to another node.
+   * Send a failure for each request whose deadline has passed. Disconnect clients that do not log in, or do not read
+   * their replies. When this node can no longer serve, disconnect all clients, so that Sentinel clients switch to
+   * another node.
    */
   sweep(): void {
     this.requests.coordinator.sweep();
@@ -182,7 +190,7 @@ export class Server {
     this.#canServe = this.options.about().refusing === null;
     if (couldServe && !this.#canServe) this.drain();
     for (const session of this.sessions) {
-      if (session.isFlushing && session.idleMs > LIMITS.idleMs) session.close();
+      if (session.isLoginOverdue || session.isFlushing && session.idleMs > LIMITS.idleMs) session.close();
     }
   }
 

@@ -3,6 +3,7 @@ import { Simulation } from "../../actors/simulated/simulation.ts";
 import type { User } from "../../actors/access/users.ts";
 import { concatBytes, encodeUtf8 } from "../../actors/runtime/bytes.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
+import { sleep } from "../../actors/runtime/periodic.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../actors/runtime/testing/assert.ts";
 import { addressOf, idOf, ringOf } from "../testing/harness.ts";
 import { RequestFigures } from "../request_figures.ts";
@@ -10,6 +11,8 @@ import { redisPort } from "./redis_port.ts";
 import { DIALOGUE } from "./testing/dialogue.ts";
 import { encodeCommand, RedisClient } from "./testing/redis_client.ts";
 import { PORT, simulated } from "./testing/simulated.ts";
+
+const ANN: User = { name: "ann", role: "read", prefixes: [], verifier: "", version: 1, stamp: "" };
 
 /** Start a Redis port whose clients must log in, without the other actors of a node. */
 async function lonePort(logIn: (name: string, password: string) => User | null = () => null) {
@@ -457,9 +460,10 @@ Deno.test("when a node stops, it answers the Redis commands that it has received
   });
 });
 
-Deno.test("a client that does not read its replies is disconnected, also if it never logs in", async () => {
-  const { simulation, connect } = await lonePort();
+Deno.test("a client that does not read its replies is disconnected, although it has logged in", async () => {
+  const { simulation, connect } = await lonePort(() => ANN);
   const client = await connect();
+  await simulation.complete(client.ask("AUTH ann x"));
   let isOpen = true;
   const written = client.write(encodeUtf8("PING\r\n".repeat(300_000))).catch(() => void (isOpen = false));
   await simulation.runFor(LIMITS.idleMs - 10_000);
@@ -521,4 +525,39 @@ Deno.test("with DENAMO.GET and DENAMO.PUT a client sees concurrent writes, and r
     assertEquals((await client.ask("DENAMO.GET cart R 3") as unknown[])[3], ["apple,pear"]);
     assertMatch(await client.ask(`DENAMO.PUT other x CONTEXT ${context}`) as string, /^-ERR/);
   });
+});
+
+Deno.test("before the login, a Redis client that sends HELLO again and again gets a few KiB, and is disconnected", async () => {
+  const { simulation, connect } = await lonePort();
+  const client = await connect();
+  await simulation.complete(client.write(encodeUtf8("HELLO\r\nRESET\r\n".repeat(200))));
+  let received = "";
+  const readAll = async () => {
+    for (let n = 0; n < 400; n++) received += await client.read();
+  };
+  await assertRejects(() => simulation.complete(readAll()), Error, "closed");
+  assert(received.length < 2 * LIMITS.handshakeBytes, `${received.length} bytes`);
+  assertMatch(received, /log in first$/);
+});
+
+Deno.test("before the login, a Redis client may send only a few KiB, even if they get no reply", async () => {
+  const { simulation, connect } = await lonePort(() => ANN);
+  const [stranger, user] = [await connect(), await connect()];
+  await simulation.complete(stranger.write(encodeUtf8("\r\n".repeat(LIMITS.handshakeBytes / 2))));
+  assertMatch(await simulation.complete(stranger.ask("PING")) as string, /log in first$/);
+  const long = "x".repeat(100_000);
+  assertEquals(await simulation.complete(user.pipeline(["AUTH ann x", `ECHO ${long}`])), ["OK", long]);
+});
+
+Deno.test("a Redis client that does not log in within a few seconds is disconnected, also after RESET", async () => {
+  const { simulation, connect } = await lonePort(() => ANN);
+  const { clock } = simulation.environment("c");
+  const [stranger, user, former] = [await connect(), await connect(), await connect()];
+  await simulation.complete(user.ask("AUTH ann x"));
+  await simulation.complete(former.pipeline(["AUTH ann x", "RESET"]));
+  await simulation.complete(sleep(clock, LIMITS.handshakeMs - 1_000));
+  assertEquals(await simulation.complete(stranger.ask("RESET")), "RESET");
+  await simulation.complete(sleep(clock, 2_000));
+  for (const client of [stranger, former]) await assertRejects(() => simulation.complete(client.ask("PING")));
+  assertEquals(await simulation.complete(user.ask("PING")), "PONG");
 });

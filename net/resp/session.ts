@@ -7,6 +7,8 @@
  *
  * A reply waits in memory until the replies to all earlier commands are sent. To limit this memory, the commands under
  * way use at most {@link MOST_KEYS} keys together, and further commands wait. A command with more keys runs alone.
+ *
+ * Until a client has logged in, it gets only an {@link Allowance} of bytes and time.
  */
 
 import type { User } from "../../actors/access/users.ts";
@@ -37,6 +39,14 @@ interface Transaction {
   isBroken: boolean;
 }
 
+/** What a client may still use before it has to be logged in. */
+interface Allowance {
+  inBytes: number;
+  outBytes: number;
+  /** When the connection is closed, on the monotonic clock. */
+  readonly deadline: number;
+}
+
 export class Session {
   /** The user who has logged in; null if nobody has. */
   user: User | null = null;
@@ -59,6 +69,8 @@ export class Session {
   #isClosed = false;
   /** When the client last sent something, or read a part of a reply. */
   #lastActiveAt: number;
+  /** Null if the client has logged in, or need not log in. */
+  #allowance: Allowance | null = null;
   readonly #order = new KeyOrder();
   /** The replies that cannot be sent yet, in order. */
   readonly #replies: Place[] = [];
@@ -69,11 +81,16 @@ export class Session {
   /** @param id a number that no other connection of this port has had */
   constructor(readonly id: number, readonly connection: Connection, readonly server: Server) {
     this.#lastActiveAt = server.environment.clock.now();
-    this.#reader.isTrusted = this.isLoggedIn;
+    this.setUser(null);
   }
 
   get isLoggedIn(): boolean {
     return !this.server.options.hasUsers || this.user !== null;
+  }
+
+  /** Whether the client has used up its time for logging in. */
+  get isLoginOverdue(): boolean {
+    return this.#allowance !== null && this.server.environment.clock.now() >= this.#allowance.deadline;
   }
 
   get protocol(): 2 | 3 {
@@ -102,16 +119,28 @@ export class Session {
   setUser(user: User | null): void {
     this.user = user;
     this.#reader.isTrusted = this.isLoggedIn;
+    // Keep a running allowance, so that RESET does not renew it.
+    this.#allowance = this.isLoggedIn ? null : this.#allowance ?? {
+      inBytes: LIMITS.handshakeBytes,
+      outBytes: LIMITS.handshakeBytes,
+      deadline: this.server.environment.clock.now() + LIMITS.handshakeMs,
+    };
   }
 
   async run(): Promise<void> {
     try {
       while (!this.#isClosed && !this.isQuitting) {
         const words = this.#reader.next();
+        const allowance = this.#allowance;
+        if (allowance !== null && (words === null ? allowance.inBytes : allowance.outBytes) <= 0) {
+          throw new ProtocolError("an unauthenticated client may not send so much; log in first");
+        }
         if (words === null) {
-          const count = await this.connection.read(this.#reader.space());
+          const space = this.#reader.space();
+          const count = await this.connection.read(allowance ? space.subarray(0, allowance.inBytes) : space);
           if (count === null) break; // the client sends no more commands, but may still read its replies
           this.#lastActiveAt = this.server.environment.clock.now();
+          if (allowance !== null) allowance.inBytes -= count;
           this.#reader.fed(count);
           continue;
         }
@@ -255,7 +284,9 @@ export class Session {
       this.isFlushing = true;
       queueMicrotask(() => void this.#flush());
     }
-    return this.#writer.length - before;
+    const sizeBytes = this.#writer.length - before;
+    if (this.#allowance !== null) this.#allowance.outBytes -= sizeBytes;
+    return sizeBytes;
   }
 
   /** Send all written replies, including those that are written while this function is sending. */

@@ -197,8 +197,6 @@ export class SecureListener implements Listener {
     const newcomer: Newcomer = {
       host,
       begin: () => {
-        timer.cancel();
-        timer = clock.after(LIMITS.handshakeMs, () => end("it said nothing in time"));
         connection = new AcceptedConnection({ host, port }, this.#encrypt(socket));
         this.#refusalOf(connection).then(
           end,
@@ -207,10 +205,10 @@ export class SecureListener implements Listener {
       },
       close: () => end("there were too many connections"),
     };
-    let timer = clock.after(
-      LIMITS.handshakeWaitMs,
-      () => end("it had to wait, because too many connections from its address have failed"),
-    );
+    const timer = clock.after(LIMITS.handshakeMs, () => {
+      if (connection !== null) end("it said nothing in time");
+      else end("it had to wait, because too many connections from its address have failed");
+    });
     this.#newcomers.add(newcomer);
   }
 

@@ -1,0 +1,176 @@
+/** What a connection gets before its login, and TLS at the Redis port. */
+
+import { Redis } from "ioredis";
+import { decodeUtf8, encodeUtf8 } from "../../actors/runtime/bytes.ts";
+import { LIMITS } from "../../actors/runtime/limits.ts";
+import { RealNetwork } from "../../actors/runtime/real/network.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../actors/runtime/testing/assert.ts";
+import { newAuthority, signedBy } from "../../cli/certificates.ts";
+import { Client } from "../../net/client/client.ts";
+import { Node, type NodeOptions } from "../../net/node.ts";
+import { encodeCommand, RedisClient } from "../../net/resp/testing/redis_client.ts";
+import { freePorts, newSecret, Scratch, sleep, until } from "./harness.ts";
+
+const secrets = [newSecret()];
+const password = newSecret();
+const authority = await newAuthority();
+/** An address of this machine that is not a loopback address; undefined if it has none. */
+const OUTER = Deno.networkInterfaces().find(({ family, address }) =>
+  family === "IPv4" && !/^127\./.test(address)
+)
+  ?.address;
+const certified = await signedBy(authority, ["127.0.0.1", OUTER ?? "localhost"], 1);
+
+/** Start a node with a secret and the user `ann`. */
+async function start(options: NodeOptions) {
+  await using stack = new AsyncDisposableStack();
+  const storage = { path: stack.use(new Scratch()).path, reserveBytes: 0, sync: "never" } as const;
+  const node = stack.use(
+    await Node.start({ secrets, port: 0, partitions: 1, logLevel: "silent", storage, ...options }),
+  );
+  await using root = await Client.connect(node.address, { secrets });
+  const rights = { role: "write", prefixes: [] } as const;
+  await root.admin("changeUser", { name: "ann", rights, password }, { timeoutMs: 30_000 });
+  return Object.assign(stack.move(), { node });
+}
+
+/** Send a text, and return all that arrives until the node closes the connection. */
+async function exchange(port: number, text: string): Promise<string> {
+  const connection = await Deno.connect({ hostname: "127.0.0.1", port });
+  const send = async (bytes: Uint8Array) => {
+    for (let at = 0; at < bytes.length;) at += await connection.write(bytes.subarray(at));
+  };
+  const sent = send(encodeUtf8(text)).catch(() => {});
+  let received = "";
+  const buffer = new Uint8Array(65_536);
+  for (let count; (count = await connection.read(buffer).catch(() => null)) !== null;) {
+    received += decodeUtf8(buffer.subarray(0, count));
+  }
+  connection.close();
+  await sent;
+  return received;
+}
+
+/** Connect with TLS, trusting only the authority `trusted`. */
+async function connectWithTls(host: string, port: number, trusted = authority): Promise<RedisClient> {
+  const network = new RealNetwork((socket) =>
+    Deno.startTls(socket, { hostname: host, caCerts: [trusted.certificate] })
+  );
+  return new RedisClient(await network.connect({ host, port }, 30_000));
+}
+
+Deno.test("strangers: connections that do not log in are closed after a few seconds, at every port", async () => {
+  const [http, https, resp] = freePorts(3) as [number, number, number];
+  await using plain = await start({ http: { port: http } });
+  await using _secure = await start({ http: { port: https, ...certified }, resp: { port: resp } });
+  const closed = [
+    // Most of these connections have to wait for their handshake.
+    ...Array.from({ length: 6 * LIMITS.handshakesPerAddress }, () => exchange(plain.node.endpoint.port, "")),
+    exchange(http, ""),
+    exchange(http, "GET /healthz HTTP/1.1\r\n"),
+    exchange(https, ""),
+    exchange(resp, ""),
+    exchange(resp, "\x16\x03\x01"),
+  ];
+  let timer;
+  const late = new Promise((resolve) => timer = setTimeout(resolve, 4 * LIMITS.handshakeMs, "late"));
+  const outcomes = await Promise.all(closed.map((one) => Promise.race([one, late])));
+  clearTimeout(timer);
+  assertEquals(outcomes.flatMap((outcome, at) => outcome === "late" ? at : []), []);
+});
+
+Deno.test("strangers: before the login, an HTTP connection gets one answer and may send a few KiB", async () => {
+  const [port] = freePorts(1) as [number];
+  await using _ = await start({ http: { port } });
+  const login = `Authorization: Basic ${btoa(`ann:${password}`)}\r\n`;
+  const get = (path: string, headers = "") => `GET ${path} HTTP/1.1\r\nHost: localhost\r\n${headers}\r\n`;
+  const statuses = async (text: string) => (await exchange(port, text)).match(/(?<=HTTP\/1\.1 )\d+/g);
+  const last = get("/healthz", "Connection: close\r\n");
+  assertEquals(await statuses(get("/v1/openapi.json").repeat(10) + last), ["200"]);
+  assertEquals(await statuses(get("/v1/status") + last), ["401"]);
+  const large = `X-Large: ${"x".repeat(30_000)}\r\n`;
+  assertMatch(await exchange(port, `GET / HTTP/1.1\r\n${large}`), /^HTTP\/1\.1 400.*at most 16384 bytes/s);
+
+  const put = `PUT /v1/keys/k HTTP/1.1\r\nHost: localhost\r\n${login}Content-Length: 1000000\r\n\r\n`;
+  assertEquals(
+    await statuses(put + "v".repeat(1_000_000) + get("/v1/keys/k", login + large) + last),
+    ["204", "200", "200"],
+    "a user's connection has none of these limits",
+  );
+});
+
+Deno.test("rediss: the Redis port uses the certificate of the HTTP port, also through Sentinel and after a renewal", async () => {
+  const [httpPort, port] = freePorts(2) as [number, number];
+  await using running = await start({ http: { port: httpPort, ...certified }, resp: { port } });
+  const client = await connectWithTls("127.0.0.1", port);
+  running.defer(() => client.close());
+  const value = "v".repeat(1_000_000);
+  const replies = await client.pipeline([`AUTH ann ${password}`, `SET k ${value}`, "GET k", "QUIT"]);
+  assert(replies.join() === `OK,OK,${value},OK`, replies.join().slice(0, 200));
+
+  const tls = { ca: authority.certificate };
+  const redis = new Redis({
+    ...{ sentinels: [{ host: "127.0.0.1", port }], name: "mymaster", username: "ann", password, tls },
+    ...{
+      sentinelUsername: "ann",
+      sentinelPassword: password,
+      sentinelTLS: tls,
+      enableTLSForSentinelMode: true,
+    },
+  });
+  running.defer(() => redis.disconnect());
+  assertEquals(await redis.strlen("k"), value.length);
+
+  const other = await newAuthority();
+  await running.node.renew({ http: { port: httpPort, ...await signedBy(other, ["127.0.0.1"], 1) } });
+  const later = await connectWithTls("127.0.0.1", port, other);
+  running.defer(() => later.close());
+  assertEquals(await later.ask(`AUTH ann ${password}`), "OK");
+});
+
+Deno.test("rediss: a Redis port that other machines can reach needs a certificate, or resp.plaintext", async () => {
+  const resp = { port: freePorts(1)[0]!, host: "0.0.0.0" };
+  const tryToStart = async (options: NodeOptions) => await (await start(options)).disposeAsync();
+  await assertRejects(() => tryToStart({ resp }), RangeError, "resp.plaintext");
+  await tryToStart({ resp: { ...resp, plaintext: true } });
+});
+
+Deno.test({
+  name:
+    "rediss: a password in plain text is accepted from loopback, and from elsewhere only with resp.plaintext",
+  ignore: OUTER === undefined,
+  async fn() {
+    const [httpPort, port] = freePorts(2) as [number, number];
+    const logIn = async (host: string, usesTls = false) => {
+      const client =
+        await (usesTls ? connectWithTls(host, port) : RedisClient.connect(new RealNetwork(), { host, port }));
+      return await client.ask(`AUTH ann ${password}`).finally(() => client.close()) as string;
+    };
+    for (const plaintext of [false, true]) {
+      const resp = { port, host: "0.0.0.0", plaintext };
+      await using _ = await start({ http: { port: httpPort, ...certified }, resp });
+      assertMatch(await logIn(OUTER!), plaintext ? /^OK$/ : /^-DENIED other machines must use TLS/);
+      assertEquals([await logIn("127.0.0.1"), await logIn(OUTER!, true)], ["OK", "OK"]);
+    }
+  },
+});
+
+Deno.test("rediss: a node survives a broken handshake, and stops reading from a client that reads nothing", async () => {
+  const [port] = freePorts(1) as [number];
+  await using running = await start({ resp: { port, ...certified } });
+  await exchange(port, "\x16\x03\x01\x00\x05\x01\x02\x03\x04\x05");
+  const client = await connectWithTls("127.0.0.1", port);
+  running.defer(() => client.close());
+  await client.ask(`AUTH ann ${password}`);
+  const command = encodeCommand(["ECHO", "x".repeat(1_000_000)]);
+  let sent = 0;
+  void (async () => {
+    for (; sent < 100; sent++) await client.write(command);
+  })().catch(() => {});
+  await until("the client can send no more", async () => {
+    const before = sent;
+    await sleep(500);
+    return sent > 0 && sent === before;
+  });
+  assert(sent < 100, "the node has read everything");
+});
