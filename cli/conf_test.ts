@@ -113,7 +113,8 @@ Deno.test("each pod of the StatefulSet starts a node that the others and its pro
 });
 
 Deno.test("the address of a proxy reaches the node from the command line", async () => {
-  const node = await started("server --http-port 9001 --http-url https://example.com/denamo/", {});
+  const line = "server --storage-path data --http-port 9001 --http-url https://example.com/denamo/";
+  const node = await started(line, {});
   assertEquals(node.http?.url, "https://example.com/denamo/");
 });
 
