@@ -12,14 +12,15 @@
  *
  * The oldest segment is copied even if it has no dead records. But cleaning begins only when more than half of the log
  * is dead, so it frees more bytes than it copies. So on average each byte is written at most twice (Rosenblum and
- * Ousterhout, "The Design and Implementation of a Log-Structured File System", 1992, section 3.4).
+ * Ousterhout, "The Design and Implementation of a Log-Structured File System", 1992, section 3.4). `reclaim` also
+ * cleans a log with fewer dead records; its caller limits how often that happens.
  *
  * @module
  */
 
 import { LIMITS } from "../actors/runtime/limits.ts";
 import { sleep } from "../actors/runtime/periodic.ts";
-import { EngineError, type Pace } from "./engine.ts";
+import { EngineError, type Pace, type ReclaimOptions } from "./engine.ts";
 import type { Journal } from "./journal/journal.ts";
 import type { JournalOptions } from "./journal/options.ts";
 
@@ -58,6 +59,10 @@ export class Cleaner {
   #isStopped = false;
   /** After cleaning has failed, do not try again before this time, because the cause may still exist. */
   #againAt = -Infinity;
+  /** The dead bytes that cleaning cannot free, such as the headers of records. 0 while they are unknown. */
+  #overheadBytes = 0;
+  /** Counts the writes of the owner. */
+  #pokes = 0;
 
   constructor(options: CleanerOptions, journal: Journal, owner: Cleanable) {
     this.#options = options;
@@ -73,17 +78,42 @@ export class Cleaner {
 
   /** Start cleaning if enough of the log is overwritten or removed records. Engines call this after each write. */
   poke(): void {
+    this.#pokes++;
     if (this.#running || this.#isStopped || this.#journal.refusal !== null || !this.isWorthwhile) return;
     if (this.#options.clock.now() < this.#againAt) return;
     this.#start(this.#cleanWhileWorthwhile());
   }
 
   /** Clean the log now, to free as much disk space as possible; see `Engine.compact`. */
-  async compact(onProgress: (fraction: number) => void = () => {}): Promise<void> {
+  compact(onProgress: (fraction: number) => void = () => {}): Promise<void> {
+    return this.#runAlone(() => this.#compact(onProgress));
+  }
+
+  /** Clean the oldest segments until little of the log is dead; see `Engine.reclaim`. */
+  reclaim(options: ReclaimOptions): Promise<void> {
+    return this.#runAlone(() => this.#reclaim(options));
+  }
+
+  async #runAlone(task: () => Promise<void>): Promise<void> {
     while (this.#running) await this.#running;
-    const compacting = this.#compact(onProgress);
-    this.#start(compacting.catch(() => {}));
-    await compacting;
+    this.#check();
+    const running = task();
+    this.#start(running.catch(() => {}));
+    await running;
+  }
+
+  async #reclaim({ deadShare, deadBytes }: ReclaimOptions): Promise<void> {
+    const limitBytes = Math.max(deadBytes, deadShare * this.#journal.sizeBytes);
+    const freeableBytes = () => this.#owner.deadBytes() - this.#overheadBytes;
+    this.#overheadBytes = Math.min(this.#overheadBytes, this.#owner.deadBytes());
+    if (freeableBytes() < limitBytes) return;
+    const [pokes, last] = [this.#pokes, this.#journal.segment];
+    while (this.#journal.oldest <= last) {
+      await this.#cleanOldest((copiedBytes) => this.#pause(copiedBytes));
+      if (freeableBytes() < limitBytes / 4) return;
+    }
+    // The whole log was copied. Without writes meanwhile, another pass would free nothing.
+    this.#overheadBytes = pokes === this.#pokes ? this.#owner.deadBytes() : 0;
   }
 
   /** Stop cleaning. Resolves when the running work has ended. Never rejects. */

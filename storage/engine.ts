@@ -152,6 +152,14 @@ export interface Pace {
   trySpend(sizeBytes: number): boolean;
 }
 
+/** Says when {@link Engine.reclaim} frees space. */
+export interface ReclaimOptions {
+  /** Files are rewritten if at least this fraction of them, above 0 and at most 1, is dead. */
+  readonly deadShare: number;
+  /** A log or a store with fewer dead bytes than this may stay as it is. */
+  readonly deadBytes: number;
+}
+
 /** A store of records. It has a single owner: two actors never share an engine. */
 export interface Engine {
   /**
@@ -193,6 +201,12 @@ export interface Engine {
   verify(onProgress?: (fraction: number) => void): Promise<readonly Damage[]>;
   /** Free the disk space that no live key needs, as far as possible. Rejects if this fails; no data is lost then. */
   compact(onProgress?: (fraction: number) => void): Promise<void>;
+  /**
+   * Free the space of overwritten and removed records where that is worth the work, in steps that each need little free
+   * space. The owner calls this regularly, because an engine cleans up by itself only while it gets many writes. A call
+   * costs nothing if the store has not changed. Rejects if it fails; no data is lost then.
+   */
+  reclaim?(options: ReclaimOptions): Promise<void>;
   /** The partitions that have data in damaged files. {@link Engine.mend} rewrites these files. */
   damaged?(): readonly number[];
   /**

@@ -9,10 +9,11 @@ import { openBitcaskEngine } from "./bitcask/engine.ts";
 import type { Engine } from "./engine.ts";
 import type { EngineName } from "./engines.ts";
 import { openLsmEngine } from "./lsm/engine.ts";
+import type { LsmOptions } from "./lsm/options.ts";
 import { type MemoryEngineOptions, openMemoryEngine } from "./memory/engine.ts";
 
-/** Options of {@link openEngine}. Only the memory engine uses `persist`. */
-export type OpenEngineOptions = MemoryEngineOptions;
+/** Options of {@link openEngine}. Only the memory engine uses `persist`, and only `lsm` uses `spareBytes`. */
+export type OpenEngineOptions = MemoryEngineOptions & Pick<LsmOptions, "spareBytes">;
 
 const OPEN: Readonly<Record<EngineName, (options: OpenEngineOptions) => Promise<Engine>>> = {
   memory: openMemoryEngine,

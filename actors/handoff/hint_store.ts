@@ -66,7 +66,7 @@ function mustRenew(issued: number): boolean {
   return issued > 0;
 }
 
-type Shared = "node" | "current" | "conflicts" | "wallMs" | "trust" | "collection";
+type Shared = "node" | "current" | "conflicts" | "wallMs" | "trust" | "collection" | "space";
 
 export interface HintStoreOptions extends Pick<ReplicaStoreOptions, Shared> {
   /** Opens the storage engine. `lossy` is true if hints that were acknowledged earlier may be missing. */
@@ -113,7 +113,7 @@ class HintStore {
     engine: Engine,
     readonly lossy: boolean,
   ) {
-    this.#objects = new ObjectStore(options.node, engine, context, options.core);
+    this.#objects = new ObjectStore(options.node, engine, context, options.core, options.space);
     this.#hints = new KeptHints(engine, context.log, () => void this.#onDamaged());
     this.#creator = new VersionCreator({
       ...options,
@@ -177,7 +177,7 @@ class HintStore {
       ...this.#counts,
       damage: engine.damageAtOpen.length + damaged,
       lossy: this.lossy,
-      refusing: engine.stats().refusing,
+      refusing: this.#objects.refusing,
       actorId: dots.actorId,
     };
   }

@@ -6,6 +6,7 @@ import { backUp, type BackupSource } from "./backup.ts";
 import { askedOf, loadRounds, loadVote, roundsFact, saveVote } from "./data_directory.ts";
 import type { ProcessStart } from "../gossiper/facts.ts";
 import type { NodeJournal } from "./node_journal.ts";
+import { expiryBudget } from "./reclaimer.ts";
 import type { Reserve } from "./reserve.ts";
 import type { Settings } from "./options.ts";
 import { openHintStore, openStore } from "./stores.ts";
@@ -102,7 +103,7 @@ export function materialsOf(
 }
 
 export function partsOf(materials: Materials, outside: Outside): NodeParts {
-  const { settings, access, cores, budget, collection, state } = materials;
+  const { settings, access, cores, budget, collection, state, reserve, env } = materials;
   const { wallMs, facts: { nodeId: node } } = state;
   const { conflicts, quorum } = settings;
   const ring = () => state.ring;
@@ -112,7 +113,7 @@ export function partsOf(materials: Materials, outside: Outside): NodeParts {
     listeners: outside.listeners,
     lead: { node, ring, wallMs },
     gossiper: gossiperOf(materials),
-    expirer: { ring, wallMs, budget, core: cores.expirer },
+    expirer: { ring, wallMs, budget: expiryBudget(budget, reserve, env.clock), core: cores.expirer },
     refiller: { node, budget, core: cores.refiller },
     antiEntropy: { node, ring, budget, core: cores.antiEntropy },
     handoff: { node, ring, budget, core: cores.handoff },
@@ -163,9 +164,15 @@ function storesOf(materials: Materials): Pick<NodeParts, "ringManager" | "replic
       ...common,
       core: cores.replicaStore,
       open: () => openStore(materials),
+      space: materials.reserve,
       refusing: () => state.refusingWrites(),
     },
-    hintStore: { ...common, core: cores.hintStore, open: () => openHintStore(materials) },
+    hintStore: {
+      ...common,
+      core: cores.hintStore,
+      open: () => openHintStore(materials),
+      space: materials.reserve,
+    },
   };
 }
 

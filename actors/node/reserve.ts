@@ -1,13 +1,20 @@
 /**
- * Reserves disk space for the time when the disk is full.
+ * Reserves disk space for the time when the disk is full, and decides which writes may use it.
  *
  * A node has to write even when its disk is full: it repairs its log after a crash, saves its votes on membership
- * changes, and compacts its files. So it keeps a file of zeros (the reserve file) beside its data, and shortens this
- * file when it has to write and the disk is full. Client writes do not get this space: they fail with the code `full`.
+ * changes, stores deletes, and compacts its files. So it keeps a file of zeros (the reserve file) beside its data, and
+ * shortens this file when a write finds the disk full. It makes the file longer again as soon as there is free space.
  *
- * If the node made the whole file at once when it starts, a node with little free space would refuse all client writes.
- * So it makes the file slowly in the background, and removes it if any write finds no space before it is complete.
- * After the node has used a part of a complete file, it makes the file longer again as soon as the disk has free space.
+ * The disk cannot tell a client's value from a delete, because both go to the same log. And a log that could not write
+ * one record takes no others. So the stores ask {@link Reserve.admit} before they hand a record to their engine. A
+ * value is admitted only if it fits beside the complete reserve. Deletes may use a quarter of the reserve. The rest is
+ * for the compaction that frees the space of the deleted values (`reclaimer.ts`).
+ *
+ * The system may not tell how much space is free, or another program may take the space. Then the writes that were
+ * already admitted use the reserve, and all later values are refused until the reserve is complete again.
+ *
+ * The node makes a new reserve file slowly in the background, and removes it if a write finds no space before it is
+ * complete. On a small disk, it reserves only half of the disk, so that there is space for values.
  */
 
 import { type Disk, DiskError, type DiskFile, type Environment, type Timer } from "../runtime/environment.ts";
@@ -22,6 +29,12 @@ const BLOCK_BYTES = 4096;
 const AGAIN_MIN_MS = 10_000;
 const AGAIN_MAX_MS = 600_000;
 const NAME = "reserve";
+/** The fraction of the reserve that deletes may use. */
+const DELETES_SHARE = 1 / 4;
+/** While the disk has plenty of room, a measurement of its free space is used for this long. */
+const MEASURED_MS = 10;
+/** Freeing space stays urgent for this long after a refusal. Otherwise the first freed bytes would end the work. */
+const URGENT_MS = 60_000;
 
 export class Reserve {
   readonly #path: string;
@@ -31,6 +44,21 @@ export class Reserve {
   #madeBytes = 0;
   #timer: Timer | null = null;
   #againMs = AGAIN_MIN_MS;
+  /** Whether the reserve file exists. It may be empty. */
+  #isMade = false;
+  /** Whether a write has found the disk full since the process started. */
+  #wasFull = false;
+  #wantedBytes = 0;
+  /** The size of the admitted records that may not be on the disk yet. */
+  #pendingBytes = 0;
+  /** The reserved space that deletes have used, and that has not come back yet. */
+  #lentBytes = 0;
+  /** Until `untilMs`, records of `leftBytes` in total are admitted without another measurement. */
+  #allowance = { untilMs: -Infinity, leftBytes: 0 };
+  /** The size of the last record that was refused; 0 if a record has found room since. */
+  #refusedBytes = 0;
+  /** When a write was last refused for lack of space, by `Clock.now`. */
+  #refusedAtMs = -Infinity;
 
   /** Creates a reserve of `fullBytes` bytes of disk space. With 0, it only uses space that was reserved earlier. */
   constructor(
@@ -45,15 +73,97 @@ export class Reserve {
     return this.#keptBytes ??= this.#found();
   }
 
+  /** The size that the reserve file should have: `fullBytes`, or half of a small disk. It never shrinks. */
+  get wantedBytes(): number {
+    if (this.#wantedBytes === this.fullBytes) return this.fullBytes;
+    const halfBytes = Math.floor((this.environment.disk.space(this.directory)?.totalBytes ?? Infinity) / 2);
+    return this.#wantedBytes = Math.min(
+      this.fullBytes,
+      Math.max(this.#wantedBytes, this.keptBytes, halfBytes),
+    );
+  }
+
+  /** How many bytes a compaction could write now: the free space and the reserve. Infinity if no limit is known. */
+  get spareBytes(): number {
+    // A file system with quotas reports free space that this process cannot use.
+    const freeBytes = this.#isShort ? 0 : this.#freeBytes;
+    if (freeBytes === undefined && !this.#wasFull) return Infinity;
+    return (freeBytes ?? 0) + this.keptBytes + this.#madeBytes;
+  }
+
+  /** Why values are refused now (`full: …`); null if they are admitted. */
+  get refusal(): string | null {
+    if (this.fullBytes === 0 || this.measureRoom() > this.#refusedBytes) return null;
+    return `full: ${this.directory}: no space left beside the reserve (storage.reserve), which only deletes may use`;
+  }
+
+  /** Whether freeing space is urgent, because values are refused now, or were refused a short time ago. */
+  get needsSpace(): boolean {
+    return this.environment.clock.now() < this.#refusedAtMs + URGENT_MS || this.refusal !== null;
+  }
+
+  /**
+   * Returns whether a store may write a record that takes `sizeBytes` on disk. If so, the caller must call
+   * {@link Reserve.release} when the write has ended. `isDelete` is called only if the disk is full.
+   */
+  admit(sizeBytes: number, isDelete: () => boolean): boolean {
+    if (this.fullBytes === 0 || this.#hasRoom(sizeBytes)) this.#refusedBytes = 0;
+    else if (this.#lentBytes + sizeBytes <= DELETES_SHARE * this.wantedBytes && isDelete()) {
+      this.#lentBytes += sizeBytes;
+    } else {
+      this.#refusedBytes = sizeBytes;
+      this.#refusedAtMs = this.environment.clock.now();
+      return false;
+    }
+    this.#pendingBytes += sizeBytes;
+    return true;
+  }
+
+  /** Reports that admitted records of `sizeBytes` were written, or have failed. */
+  release(sizeBytes: number): void {
+    this.#pendingBytes -= sizeBytes;
+  }
+
+  #hasRoom(sizeBytes: number): boolean {
+    const nowMs = this.environment.clock.now();
+    if (nowMs >= this.#allowance.untilMs || sizeBytes > this.#allowance.leftBytes) {
+      const roomBytes = this.measureRoom();
+      this.#allowance = { untilMs: nowMs + MEASURED_MS, leftBytes: roomBytes / 2 };
+      if (roomBytes < sizeBytes) return false;
+    }
+    this.#allowance.leftBytes -= sizeBytes;
+    return true;
+  }
+
+  /** Returns how many bytes of values fit beside the complete reserve; negative if the reserve lacks space. */
+  measureRoom(): number {
+    this.refill();
+    const lackingBytes = this.wantedBytes - this.keptBytes - this.#madeBytes;
+    // The file system gives out whole blocks, so the last block does not count.
+    const freeBytes = this.#isShort ? 0 : (this.#freeBytes ?? Infinity) - BLOCK_BYTES;
+    const roomBytes = freeBytes - Math.max(0, lackingBytes) - this.#pendingBytes;
+    this.#lentBytes = Math.min(this.#lentBytes, Math.max(0, -roomBytes));
+    return roomBytes;
+  }
+
+  get #freeBytes(): number | undefined {
+    return this.environment.disk.space(this.directory)?.freeBytes;
+  }
+
+  /** Whether a part of the reserve file was used, and has not come back. */
+  get #isShort(): boolean {
+    return this.keptBytes < this.wantedBytes && this.#isMade;
+  }
+
   keep(): void {
     if (this.keptBytes < this.fullBytes) this.#timer ??= this.#after(0);
   }
 
   /** Grows the file that reserves disk space back to its full size, as far as free space allows. */
   refill(): void {
+    if (!this.#isShort) return;
     const before = this.keptBytes;
-    if (before === 0 || before >= this.fullBytes) return;
-    this.#keptBytes = this.#write(this.#path, before, this.fullBytes);
+    this.#keptBytes = this.#write(this.#path, before, this.wantedBytes);
     if (this.keptBytes > before) void this.#makeDurable();
   }
 
@@ -63,15 +173,14 @@ export class Reserve {
     this.#discardMade();
   }
 
-  /**
-   * Frees reserved space when a write finds the disk full, and returns whether to retry the write. `isEntitled` says
-   * whether this write may use the reserved space.
-   */
-  onFull(sizeBytes: number, isEntitled: boolean): boolean {
+  /** Frees reserved space when a write finds the disk full, and returns whether to retry the write. */
+  onFull(sizeBytes: number): boolean {
+    this.#wasFull = true;
+    this.#allowance.leftBytes = 0;
     if (this.#discardMade()) return true;
     const before = this.keptBytes;
-    if (!isEntitled || before === 0) return false;
-    if (before === this.fullBytes) {
+    if (before === 0) return false;
+    if (before === this.wantedBytes) {
       this.environment.log.warn("the disk is full: the reserved space is used", { path: this.#path });
     }
     const given = Math.max(1, Math.ceil(sizeBytes / BLOCK_BYTES)) * BLOCK_BYTES;
@@ -86,7 +195,8 @@ export class Reserve {
     try {
       const names = namesIn(disk, this.directory) ?? [];
       if (names.includes(`${NAME}.tmp`)) disk.remove(`${this.#path}.tmp`);
-      return names.includes(NAME) ? sizeOf(disk, this.#path) : 0;
+      this.#isMade = names.includes(NAME);
+      return this.#isMade ? sizeOf(disk, this.#path) : 0;
     } catch {
       return 0; // other parts of the node report what is wrong with the disk
     }
@@ -100,7 +210,7 @@ export class Reserve {
   }
 
   #tick(): void {
-    if (this.keptBytes > 0) this.refill();
+    if (this.#isMade) this.refill();
     else this.#make();
     if (this.keptBytes >= this.fullBytes) this.#againMs = AGAIN_MIN_MS;
     else if (this.#madeBytes > 0) this.#timer = this.#after(SLICE_MS);
@@ -113,16 +223,17 @@ export class Reserve {
   /** Write the next piece of a new reserve file. When the file is complete, it gets its final name. */
   #make(): void {
     const temporary = `${this.#path}.tmp`;
-    const wanted = Math.min(this.fullBytes, this.#madeBytes + SLICE.length);
+    const wanted = Math.min(this.wantedBytes, this.#madeBytes + SLICE.length);
     this.#madeBytes = this.#write(temporary, this.#madeBytes, wanted);
     if (this.#madeBytes < wanted) return void this.#discardMade();
-    if (this.#madeBytes < this.fullBytes) return;
+    if (this.#madeBytes < this.wantedBytes) return;
     try {
       this.environment.disk.rename(temporary, this.#path);
     } catch {
       return void this.#discardMade();
     }
     this.#keptBytes = this.#madeBytes;
+    this.#isMade = true;
     this.#madeBytes = 0;
     void this.#makeDurable();
   }
@@ -178,15 +289,11 @@ export class Reserve {
   }
 }
 
-/** Matches the names of log segments, including segments that are still being written. */
-const LOG = /\.log(\.tmp)?$/;
-
 /**
- * Returns a disk that frees reserved space when a write finds the disk full. Writes to log files may use this space
- * only while `isForLogs` returns true: until the store accepts client writes. Writes to other files, such as the output
- * of a compaction, may always use it.
+ * Returns a disk that frees reserved space when a write finds the disk full. Only paths that begin with `prefix` get
+ * this space. So a store can use it for its own files, but not for a backup.
  */
-export function reserveDisk(disk: Disk, reserve: Reserve, isForLogs: () => boolean = () => true): Disk {
+export function reserveDisk(disk: Disk, reserve: Reserve, prefix = ""): Disk {
   /** Runs the disk operation `change`, which needs at most `sizeBytes`. On a full disk, frees space and retries. */
   const attempt = <T>(path: string, sizeBytes: number, change: () => T): T => {
     while (true) {
@@ -194,8 +301,7 @@ export function reserveDisk(disk: Disk, reserve: Reserve, isForLogs: () => boole
         return change();
       } catch (error) {
         const isFull = error instanceof DiskError && error.code === "no-space";
-        const isEntitled = isForLogs() || !LOG.test(path);
-        if (!isFull || !reserve.onFull(sizeBytes, isEntitled)) throw error;
+        if (!isFull || !path.startsWith(prefix) || !reserve.onFull(sizeBytes)) throw error;
       }
     }
   };

@@ -2,13 +2,16 @@
 
 import { encodeUtf8, equalBytes, fromHex } from "../runtime/bytes.ts";
 import type { Environment } from "../runtime/environment.ts";
+import { LIMITS } from "../runtime/limits.ts";
 import { murmur3 } from "../runtime/murmur3.ts";
 import type { NodeId } from "../objects/ids.ts";
 import type { Engine } from "../../storage/engine.ts";
 import { type EngineName, ENGINES, storeDirectory } from "../../storage/engines.ts";
+import { DEFAULTS } from "../../storage/lsm/options.ts";
 import { lookInto, openEngine, type OpenEngineOptions } from "../../storage/open.ts";
 import { hintsDirectory, journalDirectory } from "./data_directory.ts";
 import type { Fact, NodeJournal } from "./node_journal.ts";
+import { Reclaimer, storePace } from "./reclaimer.ts";
 import { reserveDisk } from "./reserve.ts";
 import type { Materials } from "./parts.ts";
 import { mayHaveLost, trustInStore } from "./trust.ts";
@@ -31,6 +34,28 @@ function memtableBytesOf(node: NodeId): number {
   return 32 * MIB - murmur3(encodeUtf8(node)) % (8 * MIB);
 }
 
+/** Files do not get smaller than with a reserve of this size, because small files slow a store down. */
+const SCALED_RESERVE_MIN_BYTES = 4 * MIB;
+
+/**
+ * Returns the sizes of a store's files. An engine frees space by rewriting one file at a time, so each file must fit
+ * into the part of the reserve that deletes leave. A crash meanwhile needs space for a copy of one more segment.
+ */
+export function fileSizes(
+  reserveBytes: number,
+  memtableBytes = DEFAULTS.memtableBytes,
+): Record<string, number> {
+  if (reserveBytes === 0) return { memtableBytes };
+  const roomBytes = Math.max(reserveBytes, SCALED_RESERVE_MIN_BYTES);
+  const scaled = (sizeBytes: number) => Math.floor(sizeBytes * Math.min(1, roomBytes / LIMITS.reserveBytes));
+  return {
+    segmentBytes: Math.min(LIMITS.segmentBytes, Math.floor(roomBytes / 3)),
+    memtableBytes: scaled(memtableBytes),
+    flushBytes: scaled(memtableBytes),
+    tableBytes: scaled(DEFAULTS.tableBytes),
+  };
+}
+
 /** Functions that open the stores and judge their state. A test can replace them to simulate a bug. */
 export const NODE_MEMORY_CORE = {
   openEngine,
@@ -49,9 +74,9 @@ export type NodeMemoryCore = typeof NODE_MEMORY_CORE;
 export async function openStore(materials: Materials): Promise<Engine> {
   const { settings: { path, engine: name }, cores: { memory: core }, journal, reserve, state: { trust } } =
     materials;
-  const memtableBytes = memtableBytesOf(journal.identity);
+  const sizes = fileSizes(reserve.wantedBytes, memtableBytesOf(journal.identity));
   const open: typeof openEngine = (engine, options) =>
-    core.openEngine(engine, { ...options, memtableBytes } as OpenEngineOptions);
+    core.openEngine(engine, { ...options, ...sizes } as OpenEngineOptions);
   const opened = await openIn(materials, path, open, async (engine) => {
     const partitions = engine.partitions();
     if (journal.get(STORE) === null && partitions.length > 0) {
@@ -90,25 +115,26 @@ export function openHintStore(materials: Materials): Promise<{ engine: Engine; l
 
 /** Opens a storage engine. Before clients can write, calls `note`, which records the store's state in the journal. */
 async function openIn<T>(
-  { settings: { engine: name, sync, persist }, env, reserve, budget }: Materials,
+  { settings: { engine: name, sync, persist }, env, reserve, budget, system }: Materials,
   path: string,
   open: typeof openEngine,
   note: (engine: Engine) => Promise<T>,
 ): Promise<T & { readonly engine: Engine }> {
-  let isServing = false; // if true, clients' writes arrive, which must not use the reserved disk space
-  const disk = reserveDisk(env.disk, reserve, () => !isServing);
-  const environment = { ...env, disk };
+  const directory = storeDirectory(path, name);
+  const environment = { ...env, disk: reserveDisk(env.disk, reserve, directory) };
   await refuseOtherStores(path, name, environment);
   const engine = await open(name, {
     ...environment,
-    directory: storeDirectory(path, name),
+    directory,
     sync,
     persist,
-    pace: budget.asker(),
+    pace: storePace(budget, reserve),
+    spareBytes: () => reserve.spareBytes,
   });
   try {
     const noted = await note(engine);
-    isServing = true;
+    const reclaimer = new Reclaimer(env, engine, reserve);
+    void system.terminated.then(() => reclaimer.stop());
     return { engine, ...noted };
   } catch (error) {
     await engine.close().catch(() => {});

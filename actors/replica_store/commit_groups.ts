@@ -24,7 +24,20 @@ export interface Waiter {
 /** Why the engine refused a record. `overloaded`: too many writes wait for the disk. `unavailable`: other reasons. */
 export type EngineRefusal = "overloaded" | "unavailable";
 
+/** Decides which writes the disk has space for; `actors/node/reserve.ts` describes the members. */
+export interface Space {
+  readonly refusal: string | null;
+  admit(sizeBytes: number, isDelete: () => boolean): boolean;
+  release(sizeBytes: number): void;
+}
+
+/** A record takes at most this many bytes of a log, in addition to itself and its key. */
+const OVERHEAD_BYTES = 96;
+const NO_DELETE = () => false;
+
 export interface CommitGroup {
+  /** The disk space that was admitted for the records of this group. */
+  sizeBytes: number;
   readonly durable: Promise<void>;
   readonly waiting: Waiter[];
   /** Whether the writes of this group have become durable or have failed. */
@@ -46,19 +59,33 @@ export class CommitGroups {
     readonly engine: Pick<Engine, "write">,
     readonly log: Log,
     readonly acknowledge: (waiters: readonly Waiter[], answer: WriteAnswer) => void,
+    readonly space?: Space,
   ) {}
 
-  /** Writes a record, and answers `waiter` when it is durable. Returns null, or why the engine refuses the record. */
-  write(partition: number, key: Uint8Array, record: EncodedObject, waiter: Waiter): EngineRefusal | null {
+  /**
+   * Writes a record, and answers `waiter` when it is durable. Returns null, or why the record is refused. A full disk
+   * takes the record only if `isDelete` returns true.
+   */
+  write(
+    partition: number,
+    key: Uint8Array,
+    record: EncodedObject,
+    waiter: Waiter,
+    isDelete: () => boolean = NO_DELETE,
+  ): EngineRefusal | null {
+    const sizeBytes = key.length + record.length + OVERHEAD_BYTES;
+    if (this.space?.admit(sizeBytes, isDelete) === false) return "unavailable";
     let durable: Promise<void>;
     try {
       durable = this.engine.write([{ partition, key, record }]);
     } catch (error) {
+      this.space?.release(sizeBytes);
       const isOverloaded = error instanceof EngineError && error.code === "overloaded";
       if (!isOverloaded) this.log.warn("the engine refused a write", { error: String(error) });
       return isOverloaded ? "overloaded" : "unavailable";
     }
     const group = this.newest?.durable === durable ? this.newest : this.#open(durable);
+    group.sizeBytes += sizeBytes;
     this.#wait(waiter, group);
     return null;
   }
@@ -81,10 +108,11 @@ export class CommitGroups {
   }
 
   #open(durable: Promise<void>): CommitGroup {
-    const group: CommitGroup = { durable, waiting: [], isSettled: false };
+    const group: CommitGroup = { durable, sizeBytes: 0, waiting: [], isSettled: false };
     this.newest = group;
     const settle = (answer: WriteAnswer) => {
       group.isSettled = true;
+      this.space?.release(group.sizeBytes);
       if (this.newest === group) this.newest = null;
       this.acknowledge(group.waiting, answer);
     };

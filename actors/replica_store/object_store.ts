@@ -11,7 +11,7 @@ import type { NodeId } from "../objects/ids.ts";
 import type { StoredObject } from "../objects/object.ts";
 import type { ActorContext } from "../runtime/mod.ts";
 import type { Protocol, Ref } from "../runtime/messages.ts";
-import { CommitGroups, type Waiter } from "./commit_groups.ts";
+import { CommitGroups, type Space, type Waiter } from "./commit_groups.ts";
 import type { ReplicaStoreCore } from "./options.ts";
 import type { VersionAnswer } from "./store_protocol.ts";
 import type { ReadAnswer, ReplicaRead, ReplicaWrite, WriteAnswer, WriteRefusal } from "./key_requests.ts";
@@ -35,11 +35,17 @@ export class ObjectStore extends Records {
     engine: Engine,
     readonly context: Pick<ActorContext<Protocol>, "environment" | "log" | "ref">,
     core: Pick<ReplicaStoreCore, "newActorId" | "verifyValues">,
+    space?: Space,
   ) {
     const { log, environment: { random } } = context;
     super(engine, log, core.verifyValues);
     this.dots = new Dots(() => core.newActorId(random, node));
-    this.groups = new CommitGroups(engine, log, (...group) => this.#answerGroup(...group));
+    this.groups = new CommitGroups(engine, log, (...group) => this.#answerGroup(...group), space);
+  }
+
+  /** Why the store refuses new values: the engine's reason, or a full disk. Null while the store accepts them. */
+  get refusing(): string | null {
+    return this.engine.stats().refusing ?? this.groups.space?.refusal ?? null;
   }
 
   /** Makes everything durable and closes the engine. */

@@ -14,6 +14,7 @@ import { isSimple } from "../objects/simple.ts";
 import { HashTree } from "../repair/hash_tree.ts";
 import type { CurrentRing } from "../ring_manager/ring_protocol.ts";
 import { type Collection, isStale } from "./collection_rounds.ts";
+import type { Space } from "./commit_groups.ts";
 import { mayDrop } from "./ownership.ts";
 
 /** The pure functions that make the store's decisions. A test can replace one of them to plant a bug. */
@@ -49,6 +50,8 @@ export interface ReplicaStoreOptions {
   /** The wall-clock time on which the members have agreed; null while this node does not know it. */
   readonly wallMs: () => number | null;
   readonly core: ReplicaStoreCore;
+  /** Decides which writes the disk has space for. Default: all. */
+  readonly space?: Space;
   /** Returns why this node refuses all client writes now; null if it accepts them. */
   readonly refusing?: () => string | null;
 }

@@ -13,6 +13,7 @@ import { decodeObject, encodeObject } from "../objects/codec.ts";
 import type { EncodedObject } from "../objects/ids.ts";
 import { type StoredObject, withoutValues } from "../objects/object.ts";
 import { counterIn, replaces } from "../objects/simple.ts";
+import { compareDots } from "../objects/version_vector.ts";
 import type { RingManagerProtocol } from "../ring_manager/ring_protocol.ts";
 import { equalBytes } from "../runtime/bytes.ts";
 import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
@@ -61,7 +62,7 @@ class ReplicaStore {
     engine: Engine,
   ) {
     const { node, core } = options;
-    const objects = this.#objects = new ObjectStore(node, engine, context, core);
+    const objects = this.#objects = new ObjectStore(node, engine, context, core, options.space);
     const index = this.#index = new KeyIndex(core, objects, context);
     const partitions = this.#partitions = new Partitions(options, context, objects, index);
     this.#merger = new Merger(objects, (...merged) => this.#merge(...merged));
@@ -178,11 +179,11 @@ class ReplicaStore {
   }
 
   #describe(): ReplicaStoreStatus {
-    const { engine, dots, alarms } = this.#objects;
+    const { engine, dots, alarms, refusing } = this.#objects;
     const { incomplete, outdated, damaged } = this.#partitions;
     const { tombstones, trees } = this.#index;
     return {
-      engine: engine.stats(),
+      engine: { ...engine.stats(), refusing },
       actorId: dots.actorId,
       notWhole: incomplete.size,
       awaited: incomplete.awaited,
@@ -263,7 +264,13 @@ class ReplicaStore {
     stamp: () => this.options.collection.announced,
     read: ({ partition, key }) => this.#objects.read(partition, key),
     write: (body, { object, record, before }, waiter) => {
-      const refusal = this.#objects.groups.write(body.partition, body.key, record, waiter);
+      const refusal = this.#objects.groups.write(
+        body.partition,
+        body.key,
+        record,
+        waiter,
+        () => this.#isDelete(record, before),
+      );
       if (refusal === null) this.#index.onWrite(body, object, record, before);
       return refusal;
     },
@@ -322,10 +329,21 @@ class ReplicaStore {
     const { groups } = this.#objects;
     const isHeld = before === record;
     if (isHeld && groups.join(body)) return true;
-    const code = groups.write(body.partition, body.key, record, body);
+    const code = groups.write(body.partition, body.key, record, body, () => this.#isDelete(record, before));
     if (code === null) this.#index.onWrite(body, object, record, before);
     else this.#objects.answerWrite(body, { ok: false, code, definite: !isHeld });
     return code === null;
+  }
+
+  /** Whether `record` has only tombstones, or lacks some values of the record `before` and has no new ones. */
+  #isDelete(record: EncodedObject, before: EncodedObject | null | undefined): boolean {
+    const valuesIn = (encoded: EncodedObject) =>
+      this.#objects.decode(encoded)?.siblings.filter(({ tombstone }) => !tombstone);
+    const values = valuesIn(record);
+    if (values === undefined || values.length === 0) return values !== undefined;
+    const held = before && valuesIn(before) || [];
+    return values.length < held.length &&
+      values.every(({ dot }) => held.some((old) => compareDots(old.dot, dot) === 0));
   }
 
   /**

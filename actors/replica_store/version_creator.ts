@@ -41,7 +41,7 @@ export interface Version {
 }
 
 export interface CreatorOptions
-  extends Pick<ReplicaStoreOptions, "node" | "conflicts" | "wallMs" | "refusing"> {
+  extends Pick<ReplicaStoreOptions, "node" | "conflicts" | "wallMs" | "refusing" | "space"> {
   readonly core: Pick<ReplicaStoreCore, "createVersion" | "decodeSeen">;
   readonly store: Pick<ObjectStore, "dots" | "decode" | "renewIfAhead" | "answerCreated">;
   readonly clock: Time;
@@ -156,7 +156,10 @@ export class VersionCreator {
     const { object, dot } = created;
     const record = encodeObject(object);
     const refusal = storage.write(body, { object, record, before: local }, { ticket, from: node, span });
-    if (refusal !== null) return this.#refuse(body, refusal, "the local store takes no writes now");
+    if (refusal !== null) {
+      const isFull = refusal === "unavailable" && this.options.space?.refusal;
+      return this.#refuse(body, refusal, isFull ? "the disk is full" : "the local store takes no writes now");
+    }
     if (!adds) this.overwritten += unseen(policy, seen, held);
     const newSeen = seenAfter(object, seen, dot);
     store.answerCreated(ticket, { ok: true, object: record, stamp: storage.stamp(), seen: newSeen });

@@ -19,6 +19,7 @@ import {
   EngineError,
   type EngineStats,
   isDamage,
+  type ReclaimOptions,
   type ScanOptions,
   type ScanPage,
 } from "../engine.ts";
@@ -218,6 +219,11 @@ class BitcaskEngine implements Engine, Cleanable {
   async compact(onProgress?: (fraction: number) => void): Promise<void> {
     this.#check();
     await this.#cleaner.compact(onProgress);
+  }
+
+  async reclaim(options: ReclaimOptions): Promise<void> {
+    this.#check();
+    await this.#cleaner.reclaim(options);
   }
 
   async copyTo(directory: string, onProgress?: (fraction: number) => void): Promise<void> {

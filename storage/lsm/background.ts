@@ -11,15 +11,20 @@
 import type { Timer } from "../../actors/runtime/environment.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import { sleep } from "../../actors/runtime/periodic.ts";
-import { EngineError } from "../engine.ts";
+import { EngineError, type ReclaimOptions } from "../engine.ts";
 import { compact, flush, isLogTooLong, shortenLog } from "./compaction.ts";
-import { type Job, jobTables, pickFully, pickJob } from "./pick.ts";
+import { type Job, jobTables, pickFully, pickJob, sizeOfTables, splitJob } from "./pick.ts";
+import { Purge } from "./purge.ts";
 import { lostPartitions, quarantine, salvage } from "./salvage.ts";
 import type { Tree } from "./lsm_tree.ts";
-import { LEVELS } from "./version.ts";
+import { LEVELS, type TableMeta } from "./version.ts";
 
 /** When compaction has reached its rate limit (`LsmOptions.pace`), it waits this long before it checks again. */
 const PACE_MS = 10;
+/** The estimate of a table's dead entries reads at most this many blocks. */
+const MAX_SAMPLES = 256;
+/** A full compaction on a nearly full disk first purges the tables in which it finds any dead entries. */
+const THOROUGH: ReclaimOptions = { deadShare: 1 / MAX_SAMPLES, deadBytes: 0 };
 
 /** One kind of background work: flushing or compacting. */
 class Activity {
@@ -39,13 +44,15 @@ export class Background {
   readonly #tree: Tree;
   readonly #flushing = new Activity("flushing");
   readonly #compacting = new Activity("compacting");
-  /** Number of running calls of `compactAll` and `mend`. While there are any, `wake` starts no compaction. */
+  /** Number of running calls that need the next turn to compact. While there are any, `wake` starts no compaction. */
   #callers = 0;
   /** Resolves when a write to the manifest fails because the disk is full. A new promise then replaces this one. */
   #full = Promise.withResolvers<EngineError>();
   #isStopping = false;
   /** The last key that was compacted in each level. The next compaction of the level begins after this key. */
   readonly #lastKeys: Uint8Array[] = Array.from({ length: LEVELS }, () => new Uint8Array(0));
+  /** Describes the store and the options of the last `reclaim` that found nothing to do. */
+  #reclaimed = "";
 
   constructor(tree: Tree) {
     this.#tree = tree;
@@ -83,6 +90,7 @@ export class Background {
   async compactAll(onProgress: (fraction: number) => void): Promise<void> {
     await this.flushAll();
     const tree = this.#tree;
+    if (tree.version.sizeBytes > this.#roomBytes()) await this.reclaim(THOROUGH);
     const before = tree.version.edit.age - 1;
     let doneBytes = 0;
     this.#callers++;
@@ -92,7 +100,7 @@ export class Background {
         while (this.#compacting.task !== null) await this.#done(this.#compacting.task);
         const job = pickFully(tree.version, tree.options, before);
         if (job === null) return onProgress(1);
-        const jobBytes = jobTables(job).reduce((sum, table) => sum + table.sizeBytes, 0);
+        const jobBytes = sizeOfTables(jobTables(job));
         await this.#done(this.#compact(job));
         doneBytes += jobBytes;
         onProgress(doneBytes / (doneBytes + tree.version.sizeBytes));
@@ -101,6 +109,65 @@ export class Background {
       this.#callers--;
       this.wake();
     }
+  }
+
+  /** See `Engine.reclaim`, and `purge.ts`. */
+  async reclaim(options: ReclaimOptions): Promise<void> {
+    const tree = this.#tree;
+    const { deadShare, deadBytes } = options;
+    const { memtables, version } = tree.view;
+    // Any write, flush or purge changes this state, so the next call then looks again.
+    const state = [deadShare, deadBytes, version.edit.number, memtables[0].age, memtables[0].writtenBytes]
+      .join();
+    if (state === this.#reclaimed) return;
+    let flushed: Promise<unknown> | null = null;
+    // A flush may fail for lack of space. Go on then, because a purge may free that space.
+    const flushOnce = () => flushed ??= this.flushAll().catch((error) => error);
+    const inLogBytes = memtables.reduce((sum, memtable) => sum + memtable.deadBytes, 0);
+    if (inLogBytes > Math.max(deadBytes, deadShare * tree.wal.sizeBytes)) await flushOnce();
+    if (version.sizeBytes >= deadBytes) {
+      // Begin with the oldest table: a removal is dead only after the older entries of its key are gone.
+      for (const table of [...tree.version.tables()].reverse()) {
+        await this.#purgeIfDead(table, options, flushOnce);
+      }
+    }
+    const failure = await flushed;
+    if (failure) throw failure;
+    if (flushed === null) this.#reclaimed = state;
+  }
+
+  async #purgeIfDead(
+    table: TableMeta,
+    options: ReclaimOptions,
+    flush: () => Promise<unknown>,
+  ): Promise<void> {
+    const tree = this.#tree;
+    const { deadShare } = options;
+    const isUsable = () => tree.version.has(table.number) && !tree.version.damaged.has(table.number);
+    const samples = Math.min(MAX_SAMPLES, Math.ceil(8 / deadShare));
+    const estimate = () => {
+      this.#refuse();
+      return isUsable() ? new Purge(tree, table).estimate(samples, () => this.#pause()) : null;
+    };
+    let dead = await estimate();
+    if (dead !== null && dead.afterFlush >= deadShare && dead.afterFlush > dead.now) {
+      await flush();
+      dead = await estimate();
+    }
+    if (dead === null || dead.now < deadShare) return;
+    this.#callers++;
+    while (this.#compacting.task !== null) await this.#compacting.task;
+    this.#callers--;
+    await this.#done(this.#run(this.#compacting, async () => {
+      if (isUsable()) {
+        await tree.commit(await new Purge(tree, table).rewrite(() => this.#compactionTurn()));
+      }
+    }));
+  }
+
+  /** The disk space that one compaction may take. The rest is for the log and for flushes. */
+  #roomBytes(): number {
+    return (this.#tree.options.spareBytes?.() ?? Infinity) / 2;
   }
 
   /** See `Engine.mend`. */
@@ -152,7 +219,9 @@ export class Background {
   #compact(job: Job): Promise<unknown> {
     return this.#run(this.#compacting, async () => {
       const tree = this.#tree;
-      await tree.commit(await compact(tree, job, () => this.#compactionTurn()));
+      for (const step of splitJob(tree.version, job, this.#roomBytes())) {
+        await tree.commit(await compact(tree, step, () => this.#compactionTurn()));
+      }
       if (job.level > 0) this.#lastKeys[job.level] = job.tables.at(-1)!.last;
     });
   }

@@ -20,9 +20,9 @@ import { EngineError } from "../engine.ts";
 import { asEngineError, asWriteError, isExhausted } from "../files.ts";
 import { type Cursor, Merge, REMOVED } from "./cursor.ts";
 import { type Job, jobTables } from "./pick.ts";
-import { partitionOf } from "./table_key.ts";
+import { compareKeys, partitionOf } from "./table_key.ts";
 import { Table, tablePath } from "./table.ts";
-import { READ_AHEAD_BYTES, TableCursor } from "./table_cursor.ts";
+import { justAfter, READ_AHEAD_BYTES, TableCursor } from "./table_cursor.ts";
 import { TableWriter } from "./table_writer.ts";
 import type { Tree } from "./lsm_tree.ts";
 import { type Changes, type Edit, sourcesOf, type TableMeta } from "./version.ts";
@@ -33,13 +33,13 @@ export type Turn = () => Promise<void>;
 /** Merge the tables of a job into new tables. Returns the changes that the caller has to commit to the manifest. */
 export async function compact(tree: Tree, job: Job, turn: Turn): Promise<Changes> {
   const { version } = tree;
-  const { level, into, below } = job;
+  const { level, into, below, after, through } = job;
   const inputs = jobTables(job);
-  const removed = inputs.map(({ number }) => number);
+  const removed = (through ? below : inputs).map(({ number }) => number);
   if (job.isMove) return { removed, added: inputs.map((table) => ({ level: into, table })) };
   const open = (meta: TableMeta) => new Table(tree.tables, meta);
   const cursors = [...sourcesOf(level, job.tables), below].map((tables) =>
-    new TableCursor(tables, { open, aheadBytes: READ_AHEAD_BYTES })
+    new TableCursor(tables, { open, aheadBytes: READ_AHEAD_BYTES }, after && justAfter(after))
   );
   const keeps = ({ key, keyBytes, recordBytes, age }: Cursor) => {
     if (age <= version.lineOf(partitionOf(key))) return false;
@@ -48,14 +48,18 @@ export async function compact(tree: Tree, job: Job, turn: Turn): Promise<Changes
   };
   const age = Math.max(...inputs.map((table) => table.age));
   const tableBytes = into === 0 ? Infinity : tree.options.tableBytes;
-  const run = { merge: new Merge(cursors), keeps, age, level: into, tableBytes };
+  const run = { merge: new Merge(cursors), keeps, age, level: into, tableBytes, through };
   return { removed, added: await writeTables(tree, run, turn) };
 }
 
-/** Write all frozen memtables to a new table of level 0. */
+/** Write the oldest frozen memtables, up to `flushBytes`, to a new table of level 0. */
 export async function flush(tree: Tree, turn: Turn): Promise<void> {
-  const [active, ...waiting] = tree.view.memtables;
+  const waiting = [...tree.waiting];
   if (waiting.length === 0) return;
+  /** The oldest memtable that is not flushed. */
+  let next = tree.view.memtables[0];
+  const sizeBytes = () => waiting.reduce((sum, { writtenBytes }) => sum + writtenBytes, 0);
+  while (waiting.length > 1 && sizeBytes() > tree.options.flushBytes) next = waiting.shift()!;
   /** Maps each dropped partition to a memtable `age`. The partition's entries of this age or older are discarded. */
   const drops = new Map<number, number>();
   for (const memtable of waiting) {
@@ -68,7 +72,7 @@ export async function flush(tree: Tree, turn: Turn): Promise<void> {
   const keeps = ({ key, age }: Cursor) => age > (drops.get(partitionOf(key)) ?? -1);
   const { age } = waiting[0]!;
   const added = await writeTables(tree, { merge, keeps, age, level: 0, tableBytes: Infinity }, turn);
-  await tree.commit({ added, drops: [...drops], walFrom: active.walFrom, age: active.age }, waiting);
+  await tree.commit({ added, drops: [...drops], walFrom: next.walFrom, age: next.age }, waiting);
 }
 
 /** Whether the log has segments that can be removed, because all their records are in tables. */
@@ -92,6 +96,8 @@ export interface Run {
   readonly level: number;
   /** When a table has this size, it is complete, and another table begins. */
   readonly tableBytes: number;
+  /** If set, the run ends after this key. */
+  readonly through?: Uint8Array | undefined;
 }
 
 /** A new table is synced each time it has grown by this many bytes. One long sync would delay syncs of the log. */
@@ -102,7 +108,7 @@ const ENTRY_WORK_BYTES = 64;
 /** Write the entries of a merge to new tables, and make them durable. After an error, the new tables are removed. */
 export async function writeTables(tree: Tree, run: Run, turn: Turn): Promise<Edit["added"]> {
   const { disk, directory, sliceBytes } = tree.options;
-  const { merge, keeps, age, level, tableBytes } = run;
+  const { merge, keeps, age, level, tableBytes, through } = run;
   const added: { level: number; table: TableMeta }[] = [];
   const numbers: number[] = [];
   let writer: TableWriter | null = null;
@@ -116,6 +122,7 @@ export async function writeTables(tree: Tree, run: Run, turn: Turn): Promise<Edi
   try {
     let workedBytes = 0;
     for (let entry = merge.current; entry !== null; entry = merge.current) {
+      if (through && compareKeys(entry.key, entry.keyBytes, through, through.length) > 0) break;
       workedBytes += entry.keyBytes + Math.max(0, entry.recordBytes) + ENTRY_WORK_BYTES;
       if (keeps(entry)) {
         if (writer !== null && writer.sizeBytes >= tableBytes) {

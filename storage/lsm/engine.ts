@@ -9,7 +9,7 @@
  *
  * Read on in `version.ts` (which files make up a store, how partitions are dropped), `manifest.ts` (how one version
  * replaces another), `compaction.ts` (how tables are created and removed), `view.ts` (reading), `write_control.ts`
- * (slowing down writers), `open.ts` and `salvage.ts` (repairing damage).
+ * (slowing down writers), `purge.ts` (freeing space), `open.ts` and `salvage.ts` (repairing damage).
  *
  * @module
  */
@@ -23,6 +23,7 @@ import {
   type Engine,
   EngineError,
   type EngineStats,
+  type ReclaimOptions,
   type ScanOptions,
   type ScanPage,
 } from "../engine.ts";
@@ -144,6 +145,11 @@ export class LsmEngine implements Engine {
   async compact(onProgress: (fraction: number) => void = () => {}): Promise<void> {
     this.#check();
     await this.#background.compactAll(onProgress);
+  }
+
+  async reclaim(options: ReclaimOptions): Promise<void> {
+    this.#check();
+    await this.#background.reclaim(options);
   }
 
   damaged(): readonly number[] {

@@ -33,15 +33,15 @@ export class Tree {
   /** The numbers of the SSTables that are still on disk, but no longer belong to the store. */
   readonly #obsolete = new Set<number>();
 
-  /** @param memtable the initial memtable, which contains the changes that were replayed from the log */
+  /** @param memtables the initial memtables, which contain the changes that were replayed from the log */
   constructor(
     readonly options: AllOptions,
     readonly wal: Journal,
     readonly manifest: Manifest,
-    memtable: Memtable,
+    memtables: Memtables,
   ) {
     this.tables = new Tables(options);
-    this.#show([memtable], manifest.version);
+    this.#show(memtables, manifest.version);
   }
 
   #show(memtables: Memtables, version: Version): void {

@@ -41,6 +41,11 @@ export class Memtable {
     return this.#index.keys === 0 && this.drops.size === 0;
   }
 
+  /** Roughly the size of the changes that later changes of this memtable have overridden. */
+  get deadBytes(): number {
+    return this.writtenBytes - this.liveBytes - ENTRY_BYTES * this.#index.keys;
+  }
+
   apply({ partition, key, record }: Change): void {
     const index = this.#index;
     const hash = hashKey(key);

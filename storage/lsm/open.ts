@@ -40,18 +40,22 @@ export async function openTree(given: LsmOptions): Promise<{ tree: Tree; damage:
   let wal: Journal | null = null;
   try {
     const { age, walFrom, storeId } = manifest.version.edit;
-    const memtable = new Memtable(age, walFrom);
+    const memtables: [Memtable, ...Memtable[]] = [new Memtable(age, walFrom)];
     /** The last segment that has a record, and the last store id in the log. */
     const last = { segment: 0, storeId: null as StoreId | null };
     const replay = (record: JournalRecord) => {
       const { type, payload, segment } = record;
+      // The log may hold several full memtables. A single table for all of them may not fit on the disk.
+      if (segment > last.segment && memtables[0].writtenBytes >= options.flushBytes) {
+        memtables.unshift(new Memtable(memtables[0].age + 1, segment));
+      }
       last.segment = segment;
       if (segment < walFrom) return true; // the tables already have the changes of this record
       if (type === STORE_ID_RECORD && payload.length === 4 + STORE_ID_BYTES) {
         last.storeId = { serial: u32At(payload, 0), bytes: payload.slice(4) };
         return true;
       }
-      return replayRecord(record, memtable);
+      return replayRecord(record, memtables[0]);
     };
     const lossRecord = () => {
       const { serial, bytes } = newId(storeId.serial + 1);
@@ -60,7 +64,7 @@ export async function openTree(given: LsmOptions): Promise<{ tree: Tree; damage:
       return { type: STORE_ID_RECORD, payload };
     };
     wal = await openJournal({ ...options, directory: walDirectory(directory), lossRecord }, replay);
-    const tree = new Tree(options, wal, manifest, memtable);
+    const tree = new Tree(options, wal, manifest, memtables);
     // Remove tables that the manifest does not name. They were never finished, or have been replaced.
     tree.discard(listTables(disk, directory).filter((number) => !manifest.version.has(number)));
     const repaired = await repair(tree, lost, last.storeId, newId);

@@ -15,6 +15,8 @@ export const DEFAULTS = {
   memtableBytes: 32 * MIB,
   /** Writes fail with `overloaded` when full memtables of this total size wait to be flushed. */
   waitingBytes: 128 * MIB,
+  /** One flush takes memtables of at most this total size, but at least one. This limits the size of its table. */
+  flushBytes: 128 * MIB,
   /** Size of a data block. It is small, because a read has to verify a whole block. */
   blockBytes: 4 * KIB,
   /** Size of the tables that compaction writes. */
@@ -44,6 +46,8 @@ export type LsmSettings = { readonly [Name in keyof typeof DEFAULTS]: number };
 export interface LsmOptions extends JournalOptions, Partial<LsmSettings> {
   /** Limits how fast tables are compacted. Default: no limit. */
   readonly pace?: Pace;
+  /** Returns how many more bytes fit on the disk. A compaction that may not fit works in steps. Default: no limit. */
+  readonly spareBytes?: () => number;
 }
 
 /** The options of an LSM engine, after the defaults were filled in. */

@@ -32,6 +32,10 @@ export interface Job {
   readonly into: number;
   /** Whether the job moves its only table to the level `into` without rewriting it. */
   readonly isMove: boolean;
+  /** If set, the job merges only greater keys. */
+  readonly after?: Uint8Array | undefined;
+  /** If set, the job merges only the keys up to this one, and `tables` stay in their level. */
+  readonly through?: Uint8Array | undefined;
 }
 
 export function jobTables({ tables, below }: Job): TableMeta[] {
@@ -62,6 +66,34 @@ export function pickJob(version: Version, settings: LsmSettings, after: readonly
     if (job !== null) return job;
   }
   return null;
+}
+
+export function sizeOfTables(tables: readonly TableMeta[]): number {
+  return tables.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+}
+
+/**
+ * Returns jobs that do the work of `whole`, or a part of it, with about `roomBytes` of free disk space. Each job must
+ * be committed before the next one begins.
+ *
+ * Of level 0, the jobs take only the oldest tables that fit, but at least one. Each job merges one range of keys into
+ * one table below, so the space of that table is free for the next job. The upper tables stay until the last job ends.
+ * Until then they override the copies of their own entries, so a crash between two jobs changes no key.
+ */
+export function splitJob(version: Version, whole: Job, roomBytes: number): Job[] {
+  if (whole.isMove || whole.into === 0 || sizeOfTables(jobTables(whole)) <= roomBytes) return [whole];
+  const tables = [...whole.tables];
+  while (tables.length > 1 && sizeOfTables(tables) > roomBytes) tables.shift();
+  // A move would keep a large table of level 0 in one piece, and a later job would need space for all of it.
+  const part = { ...job(version, whole.level, tables)!, isMove: false };
+  const { below } = part;
+  if (below.length === 0) return [part];
+  return below.map((table, i) => ({
+    ...part,
+    below: [table],
+    after: below[i - 1]?.last,
+    through: i < below.length - 1 ? table.last : undefined,
+  }));
 }
 
 export function debtBytes(version: Version, settings: LsmSettings): number {

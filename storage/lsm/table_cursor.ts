@@ -120,6 +120,6 @@ function readerOf(table: Table, aheadBytes: number): (offset: number, sizeBytes:
 }
 
 /** The smallest key that is greater than `key`. */
-function justAfter(key: Uint8Array): Uint8Array {
+export function justAfter(key: Uint8Array): Uint8Array {
   return concatBytes(key, Uint8Array.of(0));
 }

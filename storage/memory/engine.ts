@@ -14,6 +14,7 @@ import {
   type Engine,
   EngineError,
   type EngineStats,
+  type ReclaimOptions,
   type ScanOptions,
   type ScanPage,
 } from "../engine.ts";
@@ -159,6 +160,11 @@ class MemoryEngine implements Engine, Cleanable {
   async compact(onProgress?: (fraction: number) => void): Promise<void> {
     this.#check();
     await this.#cleaner?.compact(onProgress);
+  }
+
+  async reclaim(options: ReclaimOptions): Promise<void> {
+    this.#check();
+    await this.#cleaner?.reclaim(options);
   }
 
   async copyTo(directory: string, onProgress?: (fraction: number) => void): Promise<void> {

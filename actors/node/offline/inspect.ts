@@ -9,6 +9,7 @@ import { missingFrom } from "../backup_manifest.ts";
 import type { NodeJournal } from "../node_journal.ts";
 import { backupProblem } from "../occupied.ts";
 import { Reserve, reserveDisk } from "../reserve.ts";
+import { fileSizes } from "../stores.ts";
 import { savedTrust } from "../trust_record.ts";
 import { asRefusal, holding, Refused, storesIn, type Tools, withJournal, withStore } from "./directory.ts";
 
@@ -100,7 +101,8 @@ export async function compactDirectory(
   const stores: Compactions["stores"][number][] = [];
   const damage: Damage[] = [];
   // Compaction needs some space before it frees any. On a full disk it uses the space that the node has reserved.
-  const disk = reserveDisk(tools.disk, new Reserve(tools, path, 0));
+  const reserve = new Reserve(tools, path, 0);
+  const disk = reserveDisk(tools.disk, reserve);
   await holding(tools, path, async () => {
     for (const engine of engines) {
       await withStore(tools, path, engine, damage, ({ damageAtOpen }) => {
@@ -109,7 +111,14 @@ export async function compactDirectory(
     }
     if (damage.length > 0) return;
     for (const [index, engine] of engines.entries()) {
-      const options = { ...tools, disk, directory: storeDirectory(path, engine), sync: "always" as const };
+      const options = {
+        ...tools,
+        ...fileSizes(reserve.keptBytes),
+        disk,
+        directory: storeDirectory(path, engine),
+        sync: "always" as const,
+        spareBytes: () => reserve.spareBytes,
+      };
       const store = await openEngine(engine, options).catch((error) => {
         throw asRefusal(path, error);
       });

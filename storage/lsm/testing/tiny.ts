@@ -12,6 +12,7 @@ export const TINY: LsmSettings & { readonly sync: "always"; readonly segmentByte
   segmentBytes: 2048,
   memtableBytes: 512,
   waitingBytes: 1 << 26,
+  flushBytes: 1 << 26,
   blockBytes: 256,
   tableBytes: 512,
   levelBytes: 512,

@@ -38,6 +38,8 @@ export interface Bug {
   };
   /** Whether anti-entropy is off, also in the honest twin. Otherwise it would repair the damage before it is seen. */
   readonly isUnmended?: boolean;
+  /** Whether the nodes reserve no disk space, also in the honest twin. Only then does a full disk reach an engine. */
+  readonly hasNoReserve?: boolean;
   /** Returns the substitutes. It is called anew for every history. */
   plant(): Plant;
 }
@@ -98,7 +100,8 @@ export function planFor(
 }
 
 /** Adds the settings that the history with the bug and its honest twin share. */
-function planted({ isUnmended }: Bug, plant: Plant): Plant {
+function planted({ isUnmended, hasNoReserve }: Bug, plant: Plant): SimulateOptions {
+  if (hasNoReserve) return { ...plant, node: { storage: { engine: "memory", reserveBytes: 0 } } };
   if (!isUnmended) return plant;
   const antiEntropy = { partnersOf: () => [] };
   return { ...plant, cores: { ...plant.cores, antiEntropy }, judgesTrees: false };
@@ -124,7 +127,7 @@ export class HonestTwins {
   /** Returns what the checkers find without the bug. If they find anything, denamo itself has a bug. */
   of(bug: Bug, { seed }: Conviction): Promise<readonly Violation[]> {
     const plan = planFor(bug, seed);
-    const name = JSON.stringify([plan, bug.isUnmended]);
+    const name = JSON.stringify([plan, bug.isUnmended, bug.hasNoReserve]);
     let twin = this.#known.get(name);
     if (twin === undefined) {
       twin = simulate(plan, planted(bug, {})).then(({ violations }) => violations);

@@ -139,6 +139,7 @@ export const STORE_BUGS: readonly Bug[] = [
     name: "a write is acknowledged although the disk is full",
     breaks: "a replica that did not store the write counts towards W",
     plan: { faults: ["no-space"], quorum: ALL_WRITE, forMs: SHORT_MS },
+    hasNoReserve: true,
     plant: () => acknowledging("full"),
   },
   {

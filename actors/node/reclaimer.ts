@@ -1,0 +1,99 @@
+/**
+ * Gives the disk space of deleted, overwritten and expired values back, without waiting for further writes.
+ *
+ * An engine cleans up by itself only after many bytes were written. But deletes are small, and a full disk takes no
+ * other writes. So a timer asks the engine to free space (`Engine.reclaim`). Normally only files with much dead data
+ * are worth rewriting. While the node refuses writes for lack of space, nearly any dead data is.
+ */
+
+import type { Engine, Pace, ReclaimOptions } from "../../storage/engine.ts";
+import type { Budget } from "../repair/budget.ts";
+import type { Clock, Environment, Timer } from "../runtime/environment.ts";
+import type { Reserve } from "./reserve.ts";
+
+/** How often the reclaimer checks whether it has work. */
+const LOOK_MS = 1_000;
+
+/** After a pass, the reclaimer rests for `restMs`, and at least `restFactor` times as long as the pass took. */
+interface Mode extends ReclaimOptions {
+  readonly restMs: number;
+  readonly restFactor: number;
+}
+
+const USUAL: Mode = { deadShare: 1 / 8, deadBytes: 1 << 20, restMs: 30_000, restFactor: 9 };
+/** For a disk with less room for values than the reserve has. */
+const NEARLY_FULL: Mode = { ...USUAL, restMs: 0, restFactor: 1 };
+const FULL: Mode = { ...NEARLY_FULL, deadShare: 1 / 256, deadBytes: 4096 };
+
+/** Returns a store's share of the budget for background work. It sets no limit while writes wait for disk space. */
+export function storePace(budget: Budget, reserve: Reserve): Pace {
+  const asker = budget.asker();
+  return { trySpend: (sizeBytes) => asker.trySpend(sizeBytes) || reserve.needsSpace };
+}
+
+/** Returns the expirer's share of the budget for background work. It sets no limit while writes wait for disk space. */
+export function expiryBudget(budget: Budget, reserve: Reserve, clock: Clock): Pick<Budget, "spend"> {
+  return {
+    spend(sizeBytes) {
+      if (reserve.needsSpace) return Promise.resolve();
+      const { promise, resolve } = Promise.withResolvers<void>();
+      // The disk may become full while the expirer waits.
+      const look = () => reserve.needsSpace ? resolve() : void (timer = clock.after(LOOK_MS, look));
+      let timer: Timer = clock.after(LOOK_MS, look);
+      void budget.spend(sizeBytes).then(resolve);
+      return promise.then(() => timer.cancel());
+    },
+  };
+}
+
+/** Frees the dead space of one store, until the store is closed or {@link Reclaimer.stop} is called. */
+export class Reclaimer {
+  #timer: Timer | null = null;
+  #isStopped = false;
+  /** When the last pass ended, and how long it took. */
+  #last: { readonly endMs: number; readonly tookMs: number };
+  #hasFailed = false;
+
+  constructor(
+    readonly environment: Pick<Environment, "clock" | "log">,
+    readonly engine: Engine,
+    readonly reserve: Reserve,
+  ) {
+    this.#last = { endMs: environment.clock.now(), tookMs: 0 };
+    this.#wait();
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+  }
+
+  #wait(): void {
+    if (this.#isStopped) return;
+    this.#timer = this.environment.clock.after(LOOK_MS, () => void this.#look().then(() => this.#wait()));
+  }
+
+  #chooseMode(): Mode {
+    const { reserve } = this;
+    if (reserve.needsSpace) return FULL;
+    return reserve.measureRoom() < reserve.wantedBytes ? NEARLY_FULL : USUAL;
+  }
+
+  async #look(): Promise<void> {
+    const { engine, environment: { clock, log } } = this;
+    const mode = this.#chooseMode();
+    const startMs = clock.now();
+    if (startMs < this.#last.endMs + Math.max(mode.restMs, mode.restFactor * this.#last.tookMs)) return;
+    try {
+      await engine.reclaim?.(mode);
+      this.#hasFailed = false;
+    } catch (error) {
+      if (this.#isStopped || engine.stats().refusing === "closed") return this.stop();
+      if (!this.#hasFailed) {
+        log.warn("freeing disk space failed; it is tried again later", { reason: String(error) });
+      }
+      this.#hasFailed = true;
+    }
+    this.#last = { endMs: clock.now(), tookMs: clock.now() - startMs };
+  }
+}

@@ -1,0 +1,144 @@
+/**
+ * Purging frees the space of dead entries: entries that a newer entry overrides, and entries of dropped partitions.
+ *
+ * Compaction frees this space too, but it begins only when a level has grown too large. Deletes are small, so they may
+ * never cause a compaction. And a compaction needs space for all of its input, which a full disk lacks.
+ *
+ * A purge rewrites one table without its dead entries. The new table takes the place of the old one, with the same
+ * level and age. So a purge needs space only for the live entries of one table.
+ *
+ * Writes do not look up the entries that they override, so no counter knows how much of a table is dead. Instead, the
+ * engine looks up the keys of some blocks in the newer tables. This estimate needs no state, so it survives a restart.
+ *
+ * A purge drops an entry only if the newer entry is in a table. An entry of a memtable is not enough: a backup copies
+ * the log before the tables (`whole_store.ts`), and would then lack both entries.
+ *
+ * @module
+ */
+
+import { isDamage } from "../engine.ts";
+import { hashKey } from "../keys/key_table.ts";
+import { BlockWalker } from "./block.ts";
+import { filterHash } from "./bloom.ts";
+import { type Turn, writeTables } from "./compaction.ts";
+import { type Cursor, Merge, REMOVED } from "./cursor.ts";
+import type { Tree } from "./lsm_tree.ts";
+import { Table } from "./table.ts";
+import { READ_AHEAD_BYTES, TableCursor } from "./table_cursor.ts";
+import { PARTITION_BYTES, partitionOf } from "./table_key.ts";
+import { type Changes, firstReaching, overlapping, sourcesOf, type TableMeta } from "./version.ts";
+
+type Entry = Pick<Cursor, "key" | "keyBytes" | "recordBytes">;
+/** Sorted runs: the tables of one run do not overlap. */
+type Runs = readonly (readonly TableMeta[])[];
+
+/** The fractions of a table, 0 to 1, that a purge would free: at once, and after a flush of the memtables. */
+export interface DeadShares {
+  readonly now: number;
+  readonly afterFlush: number;
+}
+
+/** Finds and removes the dead entries of one table, which must belong to the current version. */
+export class Purge {
+  readonly #level: number;
+  readonly #newer: Runs;
+  readonly #older: Runs;
+
+  constructor(readonly tree: Tree, readonly table: TableMeta) {
+    const { levels } = tree.version;
+    const isOwn = (tables: readonly TableMeta[]) => tables.some(({ number }) => number === table.number);
+    const runs = levels.flatMap((tables, level) =>
+      sourcesOf(level, overlapping(tables, table.first, table.last))
+    );
+    const own = runs.findIndex(isOwn);
+    this.#level = levels.findIndex(isOwn);
+    this.#newer = runs.slice(0, own);
+    this.#older = runs.slice(own + 1);
+  }
+
+  /**
+   * Estimates how much of the table is dead, from the blocks at `samples` evenly spaced offsets. Returns null if a
+   * compaction has changed the tables meanwhile. @throws {EngineError} rejects with `corrupt`, `io`, or like `turn`
+   */
+  async estimate(samples: number, turn: Turn): Promise<DeadShares | null> {
+    const { tree } = this;
+    const needed = [this.table, ...this.#newer.flat(), ...this.#older.flat()];
+    const table = new Table(tree.tables, this.table);
+    const { index, dataEnd } = table;
+    const stepBytes = dataEnd / samples;
+    const phase = tree.options.random.next();
+    const samplesBefore = (offset: number) => Math.ceil(offset / stepBytes - phase);
+    let [now, afterFlush, readBytes] = [0, 0, 0];
+    for (let block = 0; block < index.count; block++) {
+      const [offset, sizeBytes] = [index.offset(block), index.sizeBytes(block)];
+      const weight = (samplesBefore(offset + sizeBytes) - samplesBefore(offset)) / samples;
+      if (weight === 0) continue;
+      const shares = this.#sharesOfBlock(table.contentAt(offset, sizeBytes));
+      now += weight * shares.now;
+      afterFlush += weight * shares.afterFlush;
+      readBytes += sizeBytes;
+      if (readBytes < tree.options.sliceBytes / 8) continue; // the look-ups take much longer than the read
+      readBytes = 0;
+      await turn();
+      if (!needed.every(({ number }) => tree.version.has(number))) return null;
+    }
+    return { now, afterFlush };
+  }
+
+  /** Writes the live entries to new tables, and returns the changes to commit. No compaction may run meanwhile. */
+  async rewrite(turn: Turn): Promise<Changes> {
+    const { tree, table } = this;
+    const level = this.#level;
+    const open = (meta: TableMeta) => new Table(tree.tables, meta);
+    const merge = new Merge([new TableCursor([table], { open, aheadBytes: READ_AHEAD_BYTES })]);
+    const tableBytes = level === 0 ? Infinity : tree.options.tableBytes;
+    const run = { merge, keeps: (entry: Entry) => !this.#isDead(entry), age: table.age, level, tableBytes };
+    return { removed: [table.number], added: await writeTables(tree, run, turn) };
+  }
+
+  #sharesOfBlock(content: Uint8Array): DeadShares {
+    const entry = new BlockWalker();
+    entry.enter(content, 0, content.length);
+    let [allBytes, deadBytes, overriddenBytes] = [0, 0, 0];
+    while (entry.next()) {
+      const sizeBytes = entry.keyBytes + Math.max(0, entry.recordBytes);
+      allBytes += sizeBytes;
+      if (this.#isDead(entry)) deadBytes += sizeBytes;
+      else if (this.#isInMemtable(entry)) overriddenBytes += sizeBytes;
+    }
+    return { now: deadBytes / allBytes, afterFlush: (deadBytes + overriddenBytes) / allBytes };
+  }
+
+  /** A removal is also dead if no older table has its key. In doubt, an entry is live. */
+  #isDead(entry: Entry): boolean {
+    if (this.table.age <= this.tree.version.lineOf(partitionOf(entry.key))) return true;
+    if (this.#has(this.#newer, entry) === true) return true;
+    return entry.recordBytes === REMOVED && this.#has(this.#older, entry) === false;
+  }
+
+  #isInMemtable({ key, keyBytes }: Entry): boolean {
+    const own = key.subarray(PARTITION_BYTES, keyBytes);
+    const hash = hashKey(own);
+    return this.tree.view.memtables.some((memtable) =>
+      memtable.get(partitionOf(key), hash, own) !== undefined
+    );
+  }
+
+  /** Whether one of the runs has an entry of the key. Null if damage hides the answer. */
+  #has(runs: Runs, { key, keyBytes }: Entry): boolean | null {
+    const { tables, version } = this.tree;
+    const hash = filterHash(partitionOf(key), hashKey(key, PARTITION_BYTES, keyBytes));
+    for (const run of runs) {
+      const table = run[firstReaching(run, key, keyBytes)];
+      if (table === undefined) continue;
+      if (version.damaged.has(table.number)) return null;
+      try {
+        if (tables.get(table).get(key, keyBytes, hash) !== undefined) return true;
+      } catch (error) {
+        if (isDamage(error)) return null;
+        throw error;
+      }
+    }
+    return false;
+  }
+}
