@@ -551,3 +551,13 @@ Deno.test("HTTP: a node that the command starts may read its free disk space, an
     /^denamo_disk_free_bytes [1-9]/m,
   );
 });
+
+Deno.test("the verdict warns before the certificate of a node with only a Redis port expires", async () => {
+  using scratch = new Scratch();
+  const resp = { port: freePorts(1)[0]!, ...await signedBy(await newAuthority(), ["localhost"], 3) };
+  const storage = { path: scratch.path, reserveBytes: 0 };
+  await using node = await Node.start({ port: 0, partitions: 4, logLevel: "silent", storage, resp });
+  await using client = await Client.connect(node.address);
+  const { problems } = await client.admin("health", {});
+  assertEquals(problems.map(({ code }) => code), ["certificate-expires", "under-replicated"]);
+});
