@@ -4,7 +4,7 @@ import { decodeUtf8 } from "../../../actors/runtime/bytes.ts";
 import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
 import type { DenamoError } from "../../../net/client/errors.ts";
 import { Cluster } from "../../../net/cluster/cluster.ts";
-import { failureOf, onStage } from "../stage.ts";
+import { failureOf, machine, onStage } from "../stage.ts";
 
 Deno.test("60 concurrent increments by three clients all count, and each returns a different number", () =>
   onStage({ nodes: 4 }, async ({ cluster }) => {
@@ -78,7 +78,11 @@ for (let seed = 1; seed <= 5; seed++) {
 // Found by seed 7500326: the lead of a key got the same change twice, and made it twice.
 Deno.test("an increment counts once if messages between nodes arrive twice", () =>
   onStage({ nodes: 3 }, async ({ cluster }) => {
-    cluster.simulation!.network.faults.duplicateRate = 0.3;
+    for (const from of [0, 1, 2]) {
+      for (const to of [1, 2]) {
+        cluster.simulation!.network.link(machine(from), machine((from + to) % 3)).duplicateRate = 0.3;
+      }
+    }
     const client = await cluster.connect();
     for (let n = 1; n <= 60; n++) assertEquals(await client.increment("visits"), n);
   }));
