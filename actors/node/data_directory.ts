@@ -50,11 +50,17 @@ export async function markAsBackup(path: string, environment: JournalEnvironment
 }
 
 /** Make a restored directory part of a new cluster, and return the cluster's ring; see `offline/restore.ts`. */
-export async function beginCluster(path: string, environment: JournalEnvironment): Promise<Ring> {
+export async function beginCluster(
+  path: string,
+  environment: JournalEnvironment,
+  isTrial = false,
+): Promise<Ring> {
   await using journal = await openJournal({ path }, environment);
   const old = loadVote(journal).ring;
   // Derive the new cluster id from the old ring, so that all members restored from that ring get the same id.
-  const hash = createHash("sha256").update(`${old.clusterId} ${old.epoch}`).digest("hex");
+  const hash = createHash("sha256").update(`${old.clusterId} ${old.epoch}${isTrial ? " trial" : ""}`).digest(
+    "hex",
+  );
   const ring = { ...old, clusterId: hash.slice(0, 32) };
   await saveVote(journal, encodeAcceptor(acceptorOf(ring)));
   await forgetStarts(journal, ring.members.map(({ id }) => id));

@@ -69,6 +69,8 @@ async function thereAndBack(scratch: string, engine: EngineName): Promise<void> 
   assertEquals([restored.code, restored.stderr], [0, ""]);
   const said = JSON.parse(restored.stdout);
   assertEquals([said.restored, said.engine, said.keys, said.damage], [true, engine, 100, []]);
+  const trial = await denamo(["restore", "--trial", backup, `${scratch}/trial`]);
+  assertEquals([trial.code, trial.stderr.includes("--trial needs --all")], [2, true]);
   const again = await denamo(["restore", backup, `${scratch}/again`]);
   assertEquals([again.code, again.stdout], [2, ""]);
   assertMatch(again.stderr, /^denamo restore: .*again is not empty/);

@@ -1,7 +1,7 @@
 import type { Restoration } from "../../actors/node/offline/restore.ts";
 import { machineOf, replaceAt, restoreVotes, split } from "../../actors/operator/advice.ts";
 import { serverCommand } from "../../actors/operator/server_command.ts";
-import { command, EXIT, JSON_FLAG, show } from "../command.ts";
+import { command, CommandError, EXIT, JSON_FLAG, show } from "../command.ts";
 import { FIELDS } from "../config.ts";
 import { toggled } from "../flags.ts";
 import { typed } from "../local_node.ts";
@@ -26,17 +26,31 @@ export const restore = command({
     "Clients of the old cluster fail with wrong-cluster: applications must connect anew.\n" +
     "The nodes may have new addresses. If all of them do, start each with some of the new ones as --seeds.\n" +
     "Exits 1 if a backup is damaged, and 2 if there is none.",
-  examples: ["restore --all /backups/monday", "restore /backups/n1 ./denamo-data/3001"],
+  examples: [
+    "restore --all /backups/monday",
+    "restore --all --trial /backups/monday /tmp/trial",
+    "restore /backups/n1 ./denamo-data/3001",
+  ],
   words: ["BACKUP", "[PATH]"],
-  flags: { all: toggled("Restore every member, as a new cluster; all old nodes must be down"), ...JSON_FLAG },
+  flags: {
+    all: toggled("Restore every member, as a new cluster; all old nodes must be down"),
+    trial: toggled("With --all and a PATH: try the backup in a cluster that no real one accepts"),
+    ...JSON_FLAG,
+  },
   async run(flags, context, [source, target]) {
+    if (flags.trial && (!flags.all || target === undefined)) {
+      throw new CommandError("--trial needs --all and a PATH", EXIT.usage);
+    }
     const offline = await import("../../actors/node/offline/restore.ts");
     const all: Restored[] = [];
     await onFiles("verifying and copying", context, source!, async (environment, backup, onProgress) => {
       const plans = offline.planRestore(environment, { backup, target, wholeCluster: flags.all });
       for (const plan of plans) {
         const onPart = (fraction: number) => onProgress((all.length + fraction) / plans.length);
-        all.push({ path: plan.path, ...await offline.restore(environment, plan, onPart) });
+        all.push({
+          path: plan.path,
+          ...await offline.restore(environment, { ...plan, isTrial: flags.trial }, onPart),
+        });
       }
     });
     const notHere = flags.all ? othersOf(all) : [];
@@ -45,7 +59,7 @@ export const restore = command({
     const members = all.map(({ manifest: { files: _, flags: _flags, ...manifest }, damage, path }) => (
       { restored: damage.length === 0, path, damage, ...manifest }
     ));
-    const notice = flags.all && isDone ? CONNECT_ANEW : undefined;
+    const notice = flags.all && isDone && !flags.trial ? CONNECT_ANEW : undefined;
     const result = flags.all ? { restored: isDone, isOneCluster, members, notHere, notice } : members[0];
     const inWords = (_: unknown, paint: Paint) =>
       all.map((one) => showRestoration(one, paint)).join("") + showRest(all, notHere, isOneCluster, paint) +

@@ -12,8 +12,9 @@
  * off, and come back with votes that the others do not know. Then two sets of nodes would own the same partition. So
  * when a whole cluster is restored, its members begin a new cluster, as in etcd. It has the ring and the data of the
  * backup, but its own id, and nodes of the old and the new cluster refuse each other. The new id is computed from the
- * old id and the epoch of the ring, so that members on different machines get the same id. Do not run two clusters that
- * were restored from the same ring where they can reach each other.
+ * old id and the epoch of the ring, so that members on different machines get the same id. A trial gets another id, so
+ * that it stays apart from a real restore. Do not run two trials, or two real restores, of the same ring where they can
+ * reach each other.
  */
 
 import type { Damage } from "../../../storage/engine.ts";
@@ -32,6 +33,8 @@ export interface RestoreOptions {
   readonly path: string;
   /** Whether every member was lost. The restored node then belongs to a new cluster. */
   readonly wholeCluster: boolean;
+  /** Whether the new cluster is a trial. It then differs from the cluster that a real restore begins. Default: false. */
+  readonly isTrial?: boolean;
 }
 
 /** The result of a restore. If there is `damage`, the backup cannot be restored, and nothing was written. */
@@ -92,7 +95,7 @@ export async function restore(
   const { damage } = await verifyDirectory(tools, backup, (fraction) => onProgress(fraction / 2));
   if (damage.length > 0) return { manifest, damage, ring: null };
   await copyFiles(tools, inOrder(manifest.files), backup, path, (fraction) => onProgress((1 + fraction) / 2));
-  const ring = wholeCluster ? await beginCluster(path, tools) : null;
+  const ring = wholeCluster ? await beginCluster(path, tools, options.isTrial) : null;
   await disk.syncDirectory(path);
   return { manifest, damage, ring };
 }

@@ -316,6 +316,27 @@ Deno.test("a client of a trial node that is cut off writes nothing to production
     }
   }));
 
+Deno.test("a trial that still runs stays apart from a real restore of the same backup", () =>
+  onStage({ nodes: 3 }, async (stage) => {
+    const { cluster, world, until } = stage;
+    await (await cluster.connect()).set("k", "production", { w: 3 });
+    for (const index of [0, 1, 2]) await backUp(stage, index);
+    world.disk("trial").restore(parts(world.disk(machine(0)).snapshot(), "backup")[0]);
+    const environment = world.environment("trial");
+    await restore(environment, { backup: BACKUP, path: "data", wholeCluster: true, isTrial: true }, () => {});
+    const storage = { engine: "memory", path: "data", reserveBytes: 0 } as const;
+    const trial = await Node.start({ logLevel: "silent", partitions: 16, storage, port: 5001 }, environment);
+    for (const index of [0, 1, 2]) lose(stage, index);
+    for (const index of [1, 2]) await putBack(stage, index, true);
+    await Promise.all([1, 2].map((index) => cluster.start(index)));
+    const client = await cluster.connect({ to: [1, 2] });
+    await until(() => client.get("k").then(() => true, () => false));
+    await stage.sleep(60_000);
+    const tester = await Client.connect(trial.address, { environment: world.environment("guest") });
+    await tester.set("k", "trial").catch(() => {});
+    assertEquals((await client.get("k")).texts(), ["production"]);
+  }));
+
 for (const restored of [[0, 1, 2], [1, 2]]) {
   Deno.test(`after ${restored.length} of 3 members are restored as a new cluster, an old client is told to connect anew`, () =>
     onStage({ nodes: 3 }, async (stage) => {
