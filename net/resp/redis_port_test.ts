@@ -465,7 +465,9 @@ Deno.test("a client that does not read its replies is disconnected, although it 
   const client = await connect();
   await simulation.complete(client.ask("AUTH ann x"));
   let isOpen = true;
-  const written = client.write(encodeUtf8("PING\r\n".repeat(300_000))).catch(() => void (isOpen = false));
+  const written = client.write(encodeUtf8(`ECHO ${"x".repeat(1_000)}\r\n`.repeat(12_000))).catch(() =>
+    void (isOpen = false)
+  );
   await simulation.runFor(LIMITS.idleMs - 10_000);
   assert(isOpen);
   await simulation.runFor(20_000);

@@ -76,7 +76,7 @@ Deno.test("HTTP: a node answers health checks, and returns its metrics", async (
   const second = Node.start({
     port: 0,
     http: { port: Number(new URL(http.url).port) },
-    storage: { persist: false },
+    storage: { persist: false, path: `${http.scratch.path}/second` },
   });
   assertMatch((await assertRejects(() => second)).message, /http: cannot listen on 127\.0\.0\.1/);
   await node.stop();
