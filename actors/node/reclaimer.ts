@@ -14,15 +14,18 @@ import type { Reserve } from "./reserve.ts";
 /** How often the reclaimer checks whether it has work. */
 const LOOK_MS = 1_000;
 
-/** After a pass, the reclaimer rests for `restMs`, and at least `restFactor` times as long as the pass took. */
 interface Mode extends ReclaimOptions {
-  readonly restMs: number;
-  readonly restFactor: number;
+  /** Returns how long to rest after a pass that took `tookMs`. This time includes pauses of background work. */
+  restMs(tookMs: number): number;
 }
 
-const USUAL: Mode = { deadShare: 1 / 8, deadBytes: 1 << 20, restMs: 30_000, restFactor: 9 };
+const USUAL: Mode = {
+  deadShare: 1 / 8,
+  deadBytes: 1 << 20,
+  restMs: (tookMs) => Math.min(Math.max(30_000, 9 * tookMs), 300_000),
+};
 /** For a disk with less room for values than the reserve has. */
-const NEARLY_FULL: Mode = { ...USUAL, restMs: 0, restFactor: 1 };
+const NEARLY_FULL: Mode = { ...USUAL, restMs: (tookMs) => Math.min(tookMs, 10_000) };
 const FULL: Mode = { ...NEARLY_FULL, deadShare: 1 / 256, deadBytes: 4096 };
 
 /** Returns a store's share of the budget for background work. It sets no limit while writes wait for disk space. */
@@ -83,7 +86,7 @@ export class Reclaimer {
     const { engine, environment: { clock, log } } = this;
     const mode = this.#chooseMode();
     const startMs = clock.now();
-    if (startMs < this.#last.endMs + Math.max(mode.restMs, mode.restFactor * this.#last.tookMs)) return;
+    if (startMs < this.#last.endMs + mode.restMs(this.#last.tookMs)) return;
     try {
       await engine.reclaim?.(mode);
       this.#hasFailed = false;

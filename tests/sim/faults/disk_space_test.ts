@@ -66,6 +66,18 @@ for (const engine of ENGINES) {
       assert(usedBy(stage) < MIB / 4, `${usedBy(stage)} bytes are left`);
     }));
 
+  Deno.test(`partitions that were handed to a new member free their space (${engine})`, () =>
+    onStage({ nodes: 3, machines: 4, node: { storage: { engine } } }, async (stage) => {
+      const { cluster } = stage;
+      await write(await cluster.connect({ to: [0] }), 160, { w: 3 });
+      await cluster.start(3);
+      const candidate = await cluster.connect({ to: [3] });
+      await candidate.admin("join", { known: cluster.node(0).address }, { timeoutMs: 30_000 });
+      await stage.sleep(100_000);
+      const usedBytes = [0, 1, 2, 3].reduce((sum, index) => sum + usedBy(stage, index), 0);
+      assert(usedBytes < 3.3 * 160 * VALUE.length, `${usedBytes} bytes are used`);
+    }));
+
   Deno.test(`delivered hints free their space (${engine})`, () =>
     stage(engine, 4, async (stage) => {
       const hintBytes = () =>

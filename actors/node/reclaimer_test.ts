@@ -1,0 +1,21 @@
+/** Tests of the timer that frees dead space. */
+
+import type { Engine } from "../../storage/engine.ts";
+import { sleep } from "../runtime/periodic.ts";
+import { assertEquals } from "../runtime/testing/assert.ts";
+import { Simulation } from "../simulated/simulation.ts";
+import { Reclaimer } from "./reclaimer.ts";
+import { Reserve } from "./reserve.ts";
+
+const HOUR_MS = 3_600_000;
+
+Deno.test("reclaimer: after a pass that was paused for an hour, the next one begins within five minutes", async () => {
+  const simulation = new Simulation({ seed: 1 });
+  const environment = simulation.environment("n1");
+  let passes = 0;
+  const engine: Pick<Engine, "reclaim"> = { reclaim: () => sleep(environment.clock, HOUR_MS * ++passes) };
+  const reclaimer = new Reclaimer(environment, engine as Engine, new Reserve(environment, "data", 0));
+  await simulation.runFor(HOUR_MS + 340_000);
+  assertEquals(passes, 2);
+  reclaimer.stop();
+});
