@@ -76,7 +76,7 @@ export type { ReplicaStoreStatus } from "../../actors/replica_store/store_protoc
 export type { TreeStatus } from "../../actors/replica_store/tree_protocol.ts";
 export type { MoveReport, MoveReports } from "../../actors/ring_manager/moves.ts";
 export type { Move } from "../../actors/ring_manager/plan.ts";
-export type { Member, Motion, Ring, RingChange } from "../../actors/ring_manager/ring.ts";
+export type { Member, MemberUpdate, Motion, Ring, RingChange } from "../../actors/ring_manager/ring.ts";
 export type { HttpOptions, RespOptions } from "../../actors/node/options.ts";
 export type { EngineStats, SyncPolicy } from "../../storage/engine.ts";
 export type { ProcessFigures } from "../../actors/runtime/real/process.ts";

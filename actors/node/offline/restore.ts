@@ -33,7 +33,7 @@ export interface RestoreOptions {
   readonly path: string;
   /** Whether every member was lost. The restored node then belongs to a new cluster. */
   readonly wholeCluster: boolean;
-  /** Whether the new cluster is a trial. It then differs from the cluster that a real restore begins. Default: false. */
+  /** Whether the new cluster is a trial, which differs from that of a real restore. Default: false. */
   readonly isTrial?: boolean;
 }
 
