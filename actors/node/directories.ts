@@ -29,11 +29,19 @@ export function isEmpty(disk: Disk, directory: string): boolean {
   return contentsOf(disk, directory).length === 0;
 }
 
+/** Whether {@link claimEmpty} accepts the contents of a directory. */
+export function isFree(disk: Disk, directory: string, marker?: string): boolean {
+  const names = contentsOf(disk, directory);
+  return names.every((name) => name === LOCK) || names.some((name) => name === marker);
+}
+
 /**
  * Lock an empty directory, so that two processes do not fill it at the same time. Returns null if another process has
  * the lock, or has filled the directory. `release` also removes the lock file, and never throws.
+ *
+ * @param marker the name of a file that marks unfinished work. A directory with this file counts as empty.
  */
-export function claimEmpty(disk: Disk, directory: string): Lock | null {
+export function claimEmpty(disk: Disk, directory: string, marker?: string): Lock | null {
   const path = `${directory}/${LOCK}`;
   let lock: Lock | null = null;
   try {
@@ -51,7 +59,7 @@ export function claimEmpty(disk: Disk, directory: string): Lock | null {
       // A lock file that stays does no harm: no manifest lists it.
     }
   };
-  if (contentsOf(disk, directory).every((name) => name === LOCK)) return { release };
+  if (isFree(disk, directory, marker)) return { release };
   release();
   return null;
 }

@@ -10,8 +10,17 @@ import { MANIFEST } from "./backup_manifest.ts";
 import { journalDirectory } from "./data_directory.ts";
 import { contentsOf } from "./directories.ts";
 
-/** Returns why a node or a tool may not change the data in `path`: it would change a backup. Null if it may. */
+/** This file exists in a data directory from the start of a restore until the restore is complete. */
+export const RESTORING = "unfinished-restore";
+
+/**
+ * Returns why a node or a tool may not change the data in `path`: it would change a backup, or use an unfinished
+ * restore. Null if it may.
+ */
 export function backupProblem(disk: Disk, path: string): string | null {
+  if (exists(disk, `${path}/${RESTORING}`)) {
+    return `the restore into ${path} has not finished: if it has stopped, run denamo restore again`;
+  }
   const advice = "which must not change; denamo restore makes a data directory from a backup";
   if (isBackup(disk, path)) return `${path} is a backup, ${advice}`;
   const around = parentsOf(path).find((parent) => isBackup(disk, parent));

@@ -19,8 +19,9 @@ import { openEngine } from "../../storage/open.ts";
 import type { NodeJournal } from "../../actors/node/node_journal.ts";
 import { backUp, clearSnapshot } from "../../actors/node/backup.ts";
 import { missingFrom, readManifest } from "../../actors/node/backup_manifest.ts";
-import { filesBelow, removeTree } from "../../actors/node/directories.ts";
-import { openJournal, ringOf } from "../../actors/node/data_directory.ts";
+import { copyFiles, filesBelow, removeTree } from "../../actors/node/directories.ts";
+import { loadVote, openJournal, ringOf } from "../../actors/node/data_directory.ts";
+import { backupProblem } from "../../actors/node/occupied.ts";
 import { type Settings, settingsOf } from "../../actors/node/options.ts";
 import { Refused } from "../../actors/node/offline/directory.ts";
 import { planRestore, restore } from "../../actors/node/offline/restore.ts";
@@ -345,10 +346,10 @@ perEngine(
         restore(machine.environment, { backup: "/backup", path: "again", wholeCluster: false }, ignore),
       async (machine, isDone) => {
         const { environment } = machine;
-        const names = filesBelow(environment.disk, "again").map(({ path }) => path);
-        const hasJournal = names.some((path) => path.startsWith("node/") && path.endsWith(".log"));
-        if (isDone) assert(hasJournal);
-        if (!hasJournal) return; // a node does not start on a store without a journal
+        const { disk } = environment;
+        const isUsable = filesBelow(disk, "again").length > 0 && backupProblem(disk, "again") === null;
+        if (isDone) assert(isUsable);
+        if (!isUsable) return;
         const { journal, store } = await machine.open("again");
         assertEquals([savedTrust(journal), store.stats().keys], [NO_TRUST, KEYS]);
         await store.close();
@@ -358,6 +359,58 @@ perEngine(
     assert(steps > 10, `${steps}`);
   },
 );
+
+Deno.test("restore: no node starts on an interrupted trial, which is still a production member, and it can be repeated", async () => {
+  const trial = { backup: "/backup", path: "again", wholeCluster: true, isTrial: true };
+  await atEveryStep(
+    "lsm",
+    async (machine) => void await machine.withBackup(),
+    (machine) => restore(machine.environment, trial, ignore),
+    async (machine, isDone) => {
+      const { environment } = machine;
+      const isRefused = backupProblem(environment.disk, "again") !== null;
+      assert(!(isDone && isRefused));
+      if (isRefused || filesBelow(environment.disk, "again").length === 0) {
+        await restore(environment, trial, ignore);
+      }
+      await using production = await openJournal({ path: "data" }, environment);
+      const { journal, store } = await machine.open("again");
+      assert(loadVote(journal).ring.clusterId !== loadVote(production).ring.clusterId);
+      assertEquals([savedTrust(journal), store.stats().keys], [FULL_TRUST, KEYS]);
+      await store.close();
+      await journal.close();
+    },
+  );
+});
+
+Deno.test("restore: a restore that finds no space leaves no files, and succeeds when there is room", async () => {
+  const machine = new Machine("lsm");
+  await machine.settle((async () => {
+    await machine.withBackup();
+    const options = { backup: "/backup", path: "again", wholeCluster: false };
+    machine.disk.faults.capacityBytes = machine.disk.usedBytes + 3_000;
+    await assertRejects(() => restore(machine.environment, options, ignore), DiskError);
+    assertEquals(machine.environment.disk.list("again"), []);
+    machine.disk.faults.capacityBytes = Infinity;
+    assertEquals((await restore(machine.environment, options, ignore)).damage, []);
+  })());
+});
+
+Deno.test("restore: the second of two restores into one directory is refused, and the first stays complete", async () => {
+  const machine = new Machine("lsm");
+  await machine.settle((async () => {
+    await machine.withBackup();
+    const { environment } = machine;
+    await copyFiles(environment, filesBelow(environment.disk, "/backup"), "/backup", "/copy", ignore);
+    const attempt = (backup: string) =>
+      restore(environment, { backup, path: "again", wholeCluster: false }, ignore).catch((error) => error);
+    const outcomes = await Promise.all([attempt("/backup"), attempt("/copy")]);
+    const errors = outcomes.filter((outcome) => outcome instanceof Error);
+    assertEquals(errors.map(({ name }) => name), ["Refused"]);
+    const { whole, stores } = await verifyDirectory(machine.environment, "again", ignore);
+    assertEquals([whole, stores[0]!.keys], [true, KEYS]);
+  })());
+});
 
 perEngine("a backup that finds no space fails, and leaves no files", async (engine) => {
   const machine = new Machine(engine);

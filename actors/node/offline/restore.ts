@@ -3,9 +3,8 @@
  * missed, and does not vote on new rings (`actors/node/backup.ts`).
  *
  * The backup is verified first. Its files are copied and never linked, so that the restored node cannot change the
- * backup. The node's journal, which holds its identity, is copied last. A node refuses to start with data but no
- * journal, so after an interrupted restore it cannot start with only a part of its data. The newest journal file is
- * copied before the older ones, because it is a complete journal by itself.
+ * backup. A file marks the directory as unfinished until the last step is durable. No node starts on a marked
+ * directory: it may lack data, or still belong to the old cluster. The next restore replaces its contents.
  *
  * A restored member may vote again only when all other members answer. If the whole cluster was lost and one member is
  * never restored, the others would wait for ever. Voting without that member is not safe: it may only have been cut
@@ -18,13 +17,15 @@
  */
 
 import type { Damage } from "../../../storage/engine.ts";
+import { ENGINES, storeDirectory } from "../../../storage/engines.ts";
+import { makeDurableDirectory } from "../../../storage/files.ts";
 import { type BackupManifest, MANIFEST, readManifest } from "../backup_manifest.ts";
 import type { Ring } from "../../ring_manager/ring.ts";
 import { errorMessage } from "../../runtime/supervisor.ts";
 import { namesIn } from "../../runtime/tree_disk.ts";
-import { contentsOf, copyFiles, type FileBelow, isEmpty, type OnProgress } from "../directories.ts";
-import { beginCluster } from "../data_directory.ts";
-import { nestingProblem } from "../occupied.ts";
+import { claimEmpty, contentsOf, copyFiles, isFree, type OnProgress, removeTree } from "../directories.ts";
+import { beginCluster, journalDirectory } from "../data_directory.ts";
+import { nestingProblem, RESTORING } from "../occupied.ts";
 import { Refused, type Tools } from "./directory.ts";
 import { verifyDirectory } from "./inspect.ts";
 
@@ -88,23 +89,59 @@ export async function restore(
   options: RestoreOptions,
   onProgress: OnProgress,
 ): Promise<Restoration> {
-  const { disk } = tools;
   const { backup, path, wholeCluster } = options;
   refuseTarget(tools, path);
   const manifest = manifestOf(tools, backup);
   const { damage } = await verifyDirectory(tools, backup, (fraction) => onProgress(fraction / 2));
   if (damage.length > 0) return { manifest, damage, ring: null };
-  await copyFiles(tools, inOrder(manifest.files), backup, path, (fraction) => onProgress((1 + fraction) / 2));
-  const ring = wholeCluster ? await beginCluster(path, tools, options.isTrial) : null;
-  await disk.syncDirectory(path);
+  const files = manifest.files.filter((file) => file.path !== MANIFEST);
+  const ring = await fillOrDiscard(tools, path, async () => {
+    await copyFiles(tools, files, backup, path, (fraction) => onProgress((1 + fraction) / 2));
+    return wholeCluster ? await beginCluster(path, tools, options.isTrial) : null;
+  });
   return { manifest, damage, ring };
+}
+
+/** Run `fill` while `path` is locked and marked as unfinished. If `fill` fails, remove what it has written. */
+async function fillOrDiscard<T>({ disk }: Tools, path: string, fill: () => Promise<T>): Promise<T> {
+  const marker = `${path}/${RESTORING}`;
+  const parts = [journalDirectory(path), ...ENGINES.map((engine) => storeDirectory(path, engine))];
+  const discard = () => parts.forEach((part) => removeTree(disk, part));
+  const unmark = async () => {
+    await disk.syncDirectory(path);
+    disk.remove(marker);
+    await disk.syncDirectory(path);
+  };
+  await makeDurableDirectory(disk, path);
+  const claim = claimEmpty(disk, path, RESTORING);
+  if (claim === null) throw new Refused(`another process writes to ${path}`);
+  try {
+    disk.open(marker, { write: true, create: true }).close();
+    discard();
+    await disk.syncDirectory(path);
+    const result = await fill();
+    await unmark();
+    return result;
+  } catch (error) {
+    try {
+      discard();
+      await unmark();
+    } catch {
+      // The marker stays, so the next restore removes the files. The first error is the one to report.
+    }
+    throw error;
+  } finally {
+    claim.release();
+  }
 }
 
 function refuseTarget({ disk }: Tools, path: string): void {
   const nesting = nestingProblem(disk, path);
   if (nesting !== null) throw new Refused(`${nesting}: name another PATH`);
   if (namesIn(disk, path) === null && disk.exists(path)) throw new Refused(`${path} is a file`);
-  if (!isEmpty(disk, path)) throw new Refused(`${path} is not empty: move it away, or name another PATH`);
+  if (!isFree(disk, path, RESTORING)) {
+    throw new Refused(`${path} is not empty: move it away, or name another PATH`);
+  }
 }
 
 function manifestOf({ disk }: Tools, backup: string): BackupManifest {
@@ -113,11 +150,4 @@ function manifestOf({ disk }: Tools, backup: string): BackupManifest {
   } catch (error) {
     throw new Refused(errorMessage(error));
   }
-}
-
-/** Returns the files in the order in which to copy them: the stores, then the journal's segments, newest first. */
-function inOrder(files: readonly FileBelow[]): FileBelow[] {
-  const isJournal = ({ path }: FileBelow) => path.startsWith("node/");
-  const journal = files.filter(isJournal).sort((a, b) => a.path < b.path ? 1 : -1);
-  return [...files.filter((file) => !isJournal(file) && file.path !== MANIFEST), ...journal];
 }
