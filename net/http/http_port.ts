@@ -242,8 +242,13 @@ export class HttpPort {
         response.setHeader("connection", "close");
       }
       if (response.destroyed || request.socket.destroyed) return;
-      if (writeAnswer(response, answer)) await this.#stream(response, answer.begin!, ended);
-      else await ended;
+      // The end of an answer may close the connection. A proxy that is still sending the body would then get a broken
+      // pipe, report 502 instead of this answer, and take the node for dead.
+      const linger = () => stranger?.isAnswered ? stranger.linger() : rest(request);
+      const isSending = !request.complete && !mustContinue;
+      if (writeAnswer(response, answer, isSending ? linger : undefined)) {
+        await this.#stream(response, answer.begin!, ended);
+      } else await ended;
     } finally {
       this.#heldBytes -= heldBytes;
     }
@@ -303,7 +308,8 @@ export class HttpPort {
   }
 }
 
-function unanswered({ waiting }: Connection): number {
+function unanswered({ waiting, stranger }: Connection): number {
+  if (stranger?.isLingering) return 0;
   return [...waiting].filter(({ writableFinished }) => !writableFinished).length;
 }
 

@@ -96,8 +96,16 @@ const PROTECTION = {
   "x-content-type-options": "nosniff",
 };
 
-/** Write an answer; for `HEAD`, only its headers. Returns true if the answer is a stream, which stays open. */
-export function writeAnswer(response: ServerResponse, { status, headers, body, begin }: HttpAnswer): boolean {
+/**
+ * Write an answer; for `HEAD`, only its headers. Returns true if the answer is a stream, which stays open.
+ *
+ * @param linger delays the end of an answer with a body until it resolves. The client gets all bytes at once anyway.
+ */
+export function writeAnswer(
+  response: ServerResponse,
+  { status, headers, body, begin }: HttpAnswer,
+  linger?: () => Promise<void>,
+): boolean {
   const bytes = typeof body === "string" ? encodeUtf8(body) : body;
   const goesOn = begin !== undefined && response.req.method !== "HEAD";
   const hasLength = begin === undefined && status !== 204 && status !== 304;
@@ -106,6 +114,12 @@ export function writeAnswer(response: ServerResponse, { status, headers, body, b
     ...headers,
     ...(hasLength && { "content-length": String(bytes?.length ?? 0) }),
   });
-  if (!goesOn) response.end(response.req.method === "HEAD" ? undefined : bytes);
-  return goesOn;
+  if (goesOn) return true;
+  const sent = response.req.method === "HEAD" ? undefined : bytes;
+  if (linger === undefined || !sent) response.end(sent);
+  else {
+    response.write(sent);
+    void linger().then(() => response.end());
+  }
+  return false;
 }

@@ -14,6 +14,8 @@ import { RealClock } from "../../actors/runtime/real/clock.ts";
 const STRANGER_BYTES = 16 * 1024;
 /** How often a stranger's bytes are counted. The parser of `node:http` reads the socket itself, without events. */
 const LOOK_MS = 100;
+/** How long a stranger who is still sending a body has to read the answer. */
+const LINGER_MS = 1_000;
 
 const TOO_LARGE = new Error(
   `the headers of a connection's first request may have at most ${STRANGER_BYTES} bytes`,
@@ -26,10 +28,12 @@ export class Stranger {
   isLoggedIn = false;
   /** Whether the client has got its one answer without logging in. */
   isAnswered = false;
+  /** Whether the connection stays open only so that the client can read that answer. */
+  isLingering = false;
   #timer: Timer;
 
   /** @param refuse sends an error to the client, if that is possible. The socket is closed afterwards. */
-  constructor(socket: IncomingMessage["socket"], refuse: (error: Error) => void) {
+  constructor(readonly socket: IncomingMessage["socket"], refuse: (error: Error) => void) {
     const deadline = clock.now() + LIMITS.handshakeMs;
     const look = () => {
       const error = socket.bytesRead > STRANGER_BYTES ? TOO_LARGE : clock.now() >= deadline ? TOO_LATE : null;
@@ -38,6 +42,15 @@ export class Stranger {
     };
     this.#timer = clock.after(LOOK_MS, look);
     socket.once("close", () => this.#timer.cancel());
+  }
+
+  /** Read nothing more, and close the connection soon. Resolves when it is closed. */
+  linger(): Promise<void> {
+    this.isLingering = true;
+    this.socket.pause();
+    this.#timer.cancel();
+    this.#timer = clock.after(LINGER_MS, () => this.socket.destroy());
+    return new Promise((resolve) => this.socket.once("close", resolve));
   }
 
   onLogin(): void {

@@ -99,6 +99,34 @@ Deno.test("strangers: before the login, an HTTP connection gets one answer and m
   );
 });
 
+Deno.test("HTTP: a proxy that is still sending a refused body gets the answer, and no broken pipe", async () => {
+  const [port] = freePorts(1) as [number];
+  await using _ = await start({ http: { port } });
+  /** Send a body of 30 MB as nginx does. Returns how many bytes the node has taken before it closed the connection. */
+  const upload = async (headers: string, status: number) => {
+    using connection = await Deno.connect({ hostname: "127.0.0.1", port });
+    const head = `PUT /v1/keys/k HTTP/1.0\r\nHost: localhost\r\n${headers}Content-Length: 30000000\r\n\r\n`;
+    const startedAt = performance.now();
+    await connection.write(encodeUtf8(head));
+    const answer = new Uint8Array(4_096);
+    await connection.read(answer);
+    assertMatch(decodeUtf8(answer), new RegExp(`^HTTP/1.1 ${status}`));
+    const part = new Uint8Array(100_000);
+    let sentBytes = 0;
+    try {
+      while (sentBytes < 30e6) sentBytes += await connection.write(part.subarray(0, 30e6 - sentBytes));
+    } catch {
+      // The node has closed the connection.
+    }
+    return { sentBytes, openMs: performance.now() - startedAt };
+  };
+  const user = await upload(`Authorization: Basic ${btoa(`ann:${password}`)}\r\n`, 413);
+  assertEquals(user.sentBytes, 30e6);
+  const stranger = await upload("", 401);
+  assert(stranger.openMs > 900, `the connection was closed after ${stranger.openMs} ms`);
+  assert(stranger.sentBytes < 30e6, "the node has read the whole body of a stranger");
+});
+
 Deno.test("rediss: the Redis port uses the certificate of the HTTP port, also through Sentinel and after a renewal", async () => {
   const [httpPort, port] = freePorts(2) as [number, number];
   await using running = await start({ http: { port: httpPort, ...certified }, resp: { port } });
