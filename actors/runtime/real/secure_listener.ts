@@ -184,24 +184,27 @@ export class SecureListener implements Listener {
     }
     let connection: AcceptedConnection | null = null;
     let isOver = false;
-    /** Finish the handshake. `refusal` is the reason for refusing the connection, or null to accept it. */
-    const end = (refusal: string | null) => {
+    /**
+     * Finish the handshake. `refusal` is the reason for refusing the connection, or null to accept it. A probe is a
+     * connection that the other side has closed without a byte, as a TCP health check does. It is not logged, but it
+     * counts towards the limit of its address, because a flood of probes would use much memory.
+     */
+    const end = (refusal: string | null, isProbe = false) => {
       if (isOver) return;
       isOver = true;
       timer.cancel();
       if (refusal !== null) connection ? connection.close() : socket.destroy();
       this.#newcomers.remove(newcomer, refusal !== null);
       if (refusal === null) this.#onAccepted(connection!);
-      else if (this.#isOpen) this.#logRefusal(host, refusal);
+      else if (this.#isOpen && !isProbe) this.#logRefusal(host, refusal);
     };
     const newcomer: Newcomer = {
       host,
       begin: () => {
         connection = new AcceptedConnection({ host, port }, this.#encrypt(socket));
-        this.#refusalOf(connection).then(
-          end,
-          ({ message }: Error) => end(`its handshake failed (${message.split(" (")[0]})`),
-        );
+        this.#refusalOf(connection)
+          .catch(({ message }: Error) => `its handshake failed (${message.split(" (")[0]})`)
+          .then((refusal) => end(refusal, socket.bytesRead === 0));
       },
       close: () => end("there were too many connections"),
     };

@@ -74,6 +74,22 @@ Deno.test("TLS: a client that trusts the certificate but does not know the secre
   listener.close();
 });
 
+Deno.test("TLS: the TCP health checks of a load balancer are not logged as refused logins", async () => {
+  const refused = Promise.withResolvers<unknown>();
+  const log = { info: (_: string, fields?: LogFields) => refused.resolve(fields?.message) };
+  const ours = await credentialsOf({ secrets: [OURS] });
+  const { passes } = await credentialsOf({ secrets: [THEIRS] });
+  const listener = await new SecureNetwork(ours, log).listen(LOCAL);
+  for (let count = 0; count < 3; count++) {
+    (await plain.connect(listener.endpoint, TIMEOUT_MS)).close();
+  }
+  const stranger = await new SecureNetwork({ ...ours, passes }).connect(listener.endpoint, TIMEOUT_MS);
+  const first = await refused.promise;
+  stranger.close();
+  listener.close();
+  assertMatch(String(first), /it has another secret/);
+});
+
 Deno.test("TLS: the last part of a large reply is sent without waiting for the TCP acknowledgement of the first part", async () => {
   const network = await knowing(OURS);
   const listener = await network.listen(LOCAL);
