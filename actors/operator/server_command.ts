@@ -40,9 +40,11 @@ export function restartCommand(adviser: Adviser, seed: string, changes: ServerFl
 
 /** Advises to start an empty node in the place of `member`, which has lost its disk. */
 export function startInPlaceOf(adviser: Adviser, member: Member): Help {
+  // These ports need the certificate of the member's own machine, which the adviser does not know.
+  const hasPorts = "http-port" in adviser.flags || "resp-port" in adviser.flags;
   const purpose = `if its disk is lost, start it empty${
     machineOf(member.address)
-  }, with its usual settings or like this`;
+  }, with its usual settings or like this${hasPorts ? " (without HTTP and Redis ports)" : ""}`;
   return { purpose, command: emptyNodeCommand(adviser, member, { seeds: adviser.address }) };
 }
 
@@ -91,6 +93,33 @@ function emptyNodeCommand(
     ...weight !== 1 && { weight: String(weight) },
     ...directory !== undefined && !isLoopback(host) && { "storage-path": directory },
   });
+}
+
+/** The flags by which applications and monitoring would take the node of a trial for production. */
+const PRODUCTION_ONLY = /^(resp|http|tracing)-/;
+
+/** The ports of a trial differ from those of production by a multiple of this number. */
+const TRIAL_PORT_STEP = 1_000;
+
+/**
+ * Returns the flags that start a restored member for a trial, beside production. `flags` are the member's own, and
+ * `production` are the addresses of all members. All ports move by the same distance, so the commands that different
+ * machines print fit together.
+ */
+export function trialFlags(flags: ServerFlags, production: readonly string[]): ServerFlags {
+  let distance = TRIAL_PORT_STEP;
+  const move = (portOrAddress: string) =>
+    portOrAddress.replace(/\d+$/, (text) => {
+      const port = Number(text);
+      return String(port + distance > 65_535 ? port - distance : port + distance);
+    });
+  while (production.some((address) => production.includes(move(address)))) distance += TRIAL_PORT_STEP;
+  return {
+    ...Object.fromEntries(Object.entries(flags).filter(([name]) => !PRODUCTION_ONLY.test(name))),
+    ...flags.port !== undefined && { port: move(flags.port) },
+    ...flags.advertise !== undefined && { advertise: move(flags.advertise) },
+    seeds: production.map(move).join(","),
+  };
 }
 
 /** Writes flags as a command for a shell. */

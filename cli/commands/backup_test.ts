@@ -204,3 +204,43 @@ withBackup(
     });
   },
 );
+
+Deno.test("restore --trial: the advice has other ports than production, and names no node of production", async () => {
+  const scratch = await temporaryDirectory("denamo-backup-");
+  try {
+    const start = (name: string, flags: Record<string, string>) => {
+      const storage = { path: `${scratch}/${name}`, engine: "memory", reserveBytes: 0 } as const;
+      return Node.start({ port: 0, partitions: 4, storage, logLevel: "silent", flags });
+    };
+    await using other = await start("other", {});
+    const outward = { "resp-port": "6379", "http-port": "9001", "tracing-endpoint": "http://traces:4318/" };
+    await using node = await start("data", { seeds: other.address, zone: "rack1", ...outward });
+    const port = String(node.endpoint.port);
+    const joined = await denamo([
+      "join-cluster",
+      "-p",
+      port,
+      "--known-cluster-node",
+      other.address,
+      "--wait",
+    ]);
+    assertEquals(joined.code, 0);
+    assertEquals((await denamo(["backup", `${scratch}/all/one`, "-p", port])).code, 0);
+
+    const { stdout } = await denamo(
+      ["restore", "--all", "--trial", `${scratch}/all`, `${scratch}/trial`],
+      true,
+    );
+    const commands = stdout.split("\n").filter((line) => /denamo (server|replace)/.test(line));
+    assertEquals(commands.length, 1, stdout);
+    const words = commands[0]!.split(" ");
+    const value = (flag: string) => words.includes(flag) ? words[words.indexOf(flag) + 1] : undefined;
+    const seeds = value("--seeds")!.split(",");
+    assertEquals([seeds.length, seeds.includes(`127.0.0.1:${value("-p")}`)], [2, true]);
+    assertEquals(seeds.filter((seed) => seed === node.address || seed === other.address), []);
+    assertEquals(Object.keys(outward).filter((name) => words.includes(`--${name}`)), []);
+    assertEquals(value("--zone"), "rack1");
+  } finally {
+    await removeDirectory(scratch);
+  }
+});

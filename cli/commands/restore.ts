@@ -1,6 +1,6 @@
 import type { Restoration } from "../../actors/node/offline/restore.ts";
 import { machineOf, replaceAt, restoreVotes, split } from "../../actors/operator/advice.ts";
-import { serverCommand } from "../../actors/operator/server_command.ts";
+import { serverCommand, trialFlags } from "../../actors/operator/server_command.ts";
 import { command, CommandError, EXIT, JSON_FLAG, show } from "../command.ts";
 import { FIELDS } from "../config.ts";
 import { toggled } from "../flags.ts";
@@ -12,6 +12,8 @@ type Restored = Restoration & { readonly path: string };
 
 const CONNECT_ANEW =
   "this is a new cluster: applications fail with wrong-cluster until they connect anew, so restart them";
+
+const MISMATCH = "the membership changed while these backups were made: they do not fit together";
 
 export const restore = command({
   name: "restore",
@@ -62,7 +64,8 @@ export const restore = command({
     const notice = flags.all && isDone && !flags.trial ? CONNECT_ANEW : undefined;
     const result = flags.all ? { restored: isDone, isOneCluster, members, notHere, notice } : members[0];
     const inWords = (_: unknown, paint: Paint) =>
-      all.map((one) => showRestoration(one, paint)).join("") + showRest(all, notHere, isOneCluster, paint) +
+      all.map((one) => showRestoration(one, flags.trial, paint)).join("") +
+      (flags.trial ? showRestOfTrial : showRest)(all, notHere, isOneCluster, paint) +
       (notice === undefined ? "" : `${notice}\n`);
     show(flags, context, result, inWords);
     return isDone ? EXIT.done : EXIT.failed;
@@ -76,22 +79,43 @@ function othersOf(all: readonly Restored[]): string[] {
   return [...new Set(members.map(({ address }) => address))];
 }
 
-function showRestoration({ manifest, damage, path }: Restored, paint: Paint): string {
+function showRestoration({ manifest, damage, path, ring }: Restored, isTrial: boolean, paint: Paint): string {
   if (damage.length > 0) {
     return `${showDamage(damage, paint)}the backup is damaged; nothing was written to ${path}\n`;
   }
   const { node, address, cluster, engine, keys, takenAt, flags = [] } = manifest;
   const what = counted(keys, "key");
-  const start = serverCommand({
+  const before = {
     port: split(address).port,
     ...cluster !== FIELDS.cluster.absent!.value && { cluster },
     "storage-engine": engine,
     ...Object.fromEntries(flags.map(({ name, value }) => [name, value])),
     "storage-path": path,
-  });
+  };
+  const production = ring?.members.map((member) => member.address) ?? [address];
+  const start = serverCommand(isTrial ? trialFlags(before, production) : before);
   return [
     `${paint.green("● restored")} ${path}: node ${node} of ${cluster}, ${what}, as of ${takenAt}`,
-    `start it as before${machineOf(address)}: ${typed(start)}`,
+    `start it ${isTrial ? "for the trial" : "as before"}${machineOf(address)}: ${typed(start)}`,
+    "",
+  ].join("\n");
+}
+
+/** The addresses in a backup belong to production, so a trial advises no command that names them. */
+function showRestOfTrial(
+  all: readonly Restored[],
+  notHere: readonly string[],
+  isOneCluster: boolean,
+  paint: Paint,
+) {
+  if (all.every(({ damage }) => damage.length > 0)) return "";
+  return [
+    "if the trial runs on other machines, put their names into --advertise and --seeds",
+    ...notHere.length === 0 ? [] : [
+      `${paint.yellow("●")} not restored here: ${notHere.join(", ")}`,
+      "restore their backups with --all --trial, too",
+    ],
+    ...isOneCluster ? [] : [`${paint.red("✗")} ${MISMATCH}`],
     "",
   ].join("\n");
 }
@@ -108,7 +132,7 @@ function showRest(all: readonly Restored[], notHere: readonly string[], isOneClu
       ...notHere.map((address) => typed(replaceAt(address, address, known, "").command)),
     ],
     ...isOneCluster ? [] : [
-      `${paint.red("✗")} the membership changed while these backups were made: they do not fit together`,
+      `${paint.red("✗")} ${MISMATCH}`,
       `restore each without --all, start all nodes, and let them vote again: ${
         typed(restoreVotes(known).command)
       }`,
