@@ -192,6 +192,7 @@ export class HttpPort {
     const connection = this.#connections.get(socket);
     if (connection === undefined || connection.waiting.size >= MOST_WAITING) return void socket.destroy();
     if (connection.isOver) return;
+    connection.stranger?.onRequest();
     const doubt = doubtIn(request);
     connection.isOver = doubt !== null;
     this.#connections.delete(socket);

@@ -32,12 +32,14 @@ export type HttpClient = Pick<HttpRequest, "remote" | "isLocal" | "isEncrypted" 
 
 export function clientOf(socket: IncomingMessage["socket"]): HttpClient {
   const remote = (socket.remoteAddress ?? "").replace(/^::ffff:/, "");
+  const secure = socket as Partial<TLSSocket>;
   return {
     remote,
     // Use only the socket's address. Headers such as `X-Forwarded-For` are ignored, because a client can forge them.
     isLocal: isLoopback(remote),
     isEncrypted: "encrypted" in socket,
-    isCertified: (socket as Partial<TLSSocket>).authorized === true,
+    // If the server asks for no certificate, Deno 2.9 calls every client authorized.
+    isCertified: secure.authorized === true && secure.getPeerCertificate?.()?.raw !== undefined,
   };
 }
 

@@ -3,6 +3,9 @@
  *
  * A user's request may have large headers and a large body, and many requests may wait on one connection. A stranger
  * gets a few KiB, a few seconds, and one answer. That is enough for a probe, for the metrics, or for a login.
+ *
+ * The parser of `node:http` would read all that arrives, and make objects for each request and each chunk in it. So
+ * this file stands between the socket and the parser, and stops reading at the limit until the login.
  */
 
 import type { IncomingMessage } from "node:http";
@@ -12,7 +15,9 @@ import { RealClock } from "../../actors/runtime/real/clock.ts";
 
 /** The most that a client may send before its login. It leaves room for a long key, and for a browser's cookies. */
 const STRANGER_BYTES = 16 * 1024;
-/** How often a stranger's bytes are counted. The parser of `node:http` reads the socket itself, without events. */
+/** The parser gets a stranger's bytes in pieces of this size, so that it stops soon after the socket was closed. */
+const PIECE_BYTES = 1024;
+/** How often a stranger's limits are checked. */
 const LOOK_MS = 100;
 /** How long a stranger who is still sending a body has to read the answer. */
 const LINGER_MS = 1_000;
@@ -21,6 +26,16 @@ const TOO_LARGE = new Error(
   `the headers of a connection's first request may have at most ${STRANGER_BYTES} bytes`,
 );
 const TOO_LATE = Object.assign(new Error("no login in time"), { code: "ERR_HTTP_REQUEST_TIMEOUT" });
+
+/** The parts of a socket that `node:http` and `node:tls` do not document. */
+interface Internals {
+  /** The parser, which reads a socket without TLS directly until `unconsume` is called. */
+  readonly parser?: { unconsume(): void; _consumed?: boolean };
+  /** Whether `node:http` has paused the socket because answers are unread. */
+  readonly _paused?: boolean;
+  /** The socket below TLS. Deno 2.9 goes on reading it while the TLS socket is paused. */
+  readonly _parent?: { readonly _handle?: { readStop(): void; readStart(): void } | null } | null;
+}
 
 const clock = new RealClock();
 
@@ -31,30 +46,67 @@ export class Stranger {
   /** Whether the connection stays open only so that the client can read that answer. */
   isLingering = false;
   #timer: Timer;
+  /** How many more bytes the parser may get before the login. */
+  #leftBytes = STRANGER_BYTES;
+  /** Whether reading has stopped. */
+  #isStopped = false;
 
   /** @param refuse sends an error to the client, if that is possible. The socket is closed afterwards. */
-  constructor(readonly socket: IncomingMessage["socket"], refuse: (error: Error) => void) {
+  constructor(readonly socket: IncomingMessage["socket"] & Internals, refuse: (error: Error) => void) {
     const deadline = clock.now() + LIMITS.handshakeMs;
     const look = () => {
-      const error = socket.bytesRead > STRANGER_BYTES ? TOO_LARGE : clock.now() >= deadline ? TOO_LATE : null;
+      const error = this.#isStopped ? TOO_LARGE : clock.now() >= deadline ? TOO_LATE : null;
       if (error !== null) refuse(error);
       this.#timer = clock.after(LOOK_MS, error === null ? look : () => socket.destroy());
     };
     this.#timer = clock.after(LOOK_MS, look);
     socket.once("close", () => this.#timer.cancel());
+    if (socket.parser?._consumed) {
+      socket.parser.unconsume();
+      socket.parser._consumed = false;
+    }
+    const parsers = socket.listeners("data");
+    const parse = (bytes: Uint8Array) => parsers.forEach((parser) => parser.call(socket, bytes));
+    socket.removeAllListeners("data").on("data", (bytes: Uint8Array) => this.#onData(bytes, parse));
   }
 
   /** Read nothing more, and close the connection soon. Resolves when it is closed. */
   linger(): Promise<void> {
     this.isLingering = true;
-    this.socket.pause();
+    this.#leftBytes = 0;
+    this.#stopReading();
     this.#timer.cancel();
     this.#timer = clock.after(LINGER_MS, () => this.socket.destroy());
     return new Promise((resolve) => this.socket.once("close", resolve));
   }
 
+  /** Called when the headers of a request have arrived. Its body has to wait for the login, unless it is tiny. */
+  onRequest(): void {
+    this.#leftBytes = Math.min(this.#leftBytes, PIECE_BYTES);
+  }
+
   onLogin(): void {
     this.isLoggedIn = true;
     this.#timer.cancel();
+    if (!this.#isStopped) return;
+    this.#isStopped = false;
+    this.socket._parent?._handle?.readStart();
+    if (!this.socket._paused) this.socket.resume();
+  }
+
+  #onData(bytes: Uint8Array, parse: (bytes: Uint8Array) => void): void {
+    if (this.isLoggedIn) return parse(bytes);
+    const count = Math.min(bytes.length, this.#leftBytes, PIECE_BYTES);
+    this.#leftBytes -= count;
+    if (count === 0) this.#stopReading();
+    else parse(bytes.subarray(0, count));
+    // The socket emits the rest again, unless it is paused.
+    if (count < bytes.length && !this.socket.destroyed) this.socket.unshift(bytes.subarray(count));
+  }
+
+  #stopReading(): void {
+    this.#isStopped = true;
+    this.socket.pause();
+    this.socket._parent?._handle?.readStop();
   }
 }

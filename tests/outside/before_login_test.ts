@@ -1,12 +1,15 @@
 /** What a connection gets before its login, and TLS at the Redis port. */
 
 import { Redis } from "ioredis";
+import { once } from "node:events";
+import { createServer } from "node:http";
 import { decodeUtf8, encodeUtf8 } from "../../actors/runtime/bytes.ts";
 import { LIMITS } from "../../actors/runtime/limits.ts";
 import { RealNetwork } from "../../actors/runtime/real/network.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../actors/runtime/testing/assert.ts";
 import { newAuthority, signedBy } from "../../cli/certificates.ts";
 import { Client } from "../../net/client/client.ts";
+import { Stranger } from "../../net/http/strangers.ts";
 import { Node, type NodeOptions } from "../../net/node.ts";
 import { encodeCommand, RedisClient } from "../../net/resp/testing/redis_client.ts";
 import { freePorts, newSecret, Scratch, sleep, until } from "./harness.ts";
@@ -34,9 +37,16 @@ async function start(options: NodeOptions) {
   return Object.assign(stack.move(), { node });
 }
 
+function connect(port: number, usesTls: boolean): Promise<Deno.Conn> {
+  const endpoint = { hostname: "127.0.0.1", port };
+  return usesTls
+    ? Deno.connectTls({ ...endpoint, caCerts: [authority.certificate] })
+    : Deno.connect(endpoint);
+}
+
 /** Send a text, and return all that arrives until the node closes the connection. */
-async function exchange(port: number, text: string): Promise<string> {
-  const connection = await Deno.connect({ hostname: "127.0.0.1", port });
+async function exchange(port: number, text: string, usesTls = false): Promise<string> {
+  const connection = await connect(port, usesTls);
   const send = async (bytes: Uint8Array) => {
     for (let at = 0; at < bytes.length;) at += await connection.write(bytes.subarray(at));
   };
@@ -69,6 +79,7 @@ Deno.test("strangers: connections that do not log in are closed after a few seco
     exchange(http, ""),
     exchange(http, "GET /healthz HTTP/1.1\r\n"),
     exchange(https, ""),
+    exchange(https, "", true),
     exchange(resp, ""),
     exchange(resp, "\x16\x03\x01"),
   ];
@@ -79,52 +90,78 @@ Deno.test("strangers: connections that do not log in are closed after a few seco
   assertEquals(outcomes.flatMap((outcome, at) => outcome === "late" ? at : []), []);
 });
 
-Deno.test("strangers: before the login, an HTTP connection gets one answer and may send a few KiB", async () => {
-  const [port] = freePorts(1) as [number];
-  await using _ = await start({ http: { port } });
-  const login = `Authorization: Basic ${btoa(`ann:${password}`)}\r\n`;
-  const get = (path: string, headers = "") => `GET ${path} HTTP/1.1\r\nHost: localhost\r\n${headers}\r\n`;
-  const statuses = async (text: string) => (await exchange(port, text)).match(/(?<=HTTP\/1\.1 )\d+/g);
-  const last = get("/healthz", "Connection: close\r\n");
-  assertEquals(await statuses(get("/v1/openapi.json").repeat(10) + last), ["200"]);
-  assertEquals(await statuses(get("/v1/status") + last), ["401"]);
-  const large = `X-Large: ${"x".repeat(30_000)}\r\n`;
-  assertMatch(await exchange(port, `GET / HTTP/1.1\r\n${large}`), /^HTTP\/1\.1 400.*at most 16384 bytes/s);
+for (const usesTls of [false, true]) {
+  const scheme = usesTls ? "HTTPS" : "HTTP";
+  Deno.test(`strangers: before the login, an ${scheme} connection gets one answer and may send a few KiB`, async () => {
+    const [port] = freePorts(1) as [number];
+    await using _ = await start({ http: { port, ...(usesTls && certified) } });
+    const login = `Authorization: Basic ${btoa(`ann:${password}`)}\r\n`;
+    const get = (path: string, headers = "") => `GET ${path} HTTP/1.1\r\nHost: localhost\r\n${headers}\r\n`;
+    const statuses = async (text: string) =>
+      (await exchange(port, text, usesTls)).match(/(?<=HTTP\/1\.1 )\d+/g);
+    const last = get("/healthz", "Connection: close\r\n");
+    assertEquals(await statuses(get("/v1/openapi.json").repeat(10) + last), ["200"]);
+    assertEquals(await statuses(get("/v1/status") + last), ["401"]);
+    const large = `X-Large: ${"x".repeat(30_000)}\r\n`;
+    assertMatch(
+      await exchange(port, `GET / HTTP/1.1\r\n${large}`, usesTls),
+      /^HTTP\/1\.1 400.*at most 16384 bytes/s,
+    );
 
-  const put = `PUT /v1/keys/k HTTP/1.1\r\nHost: localhost\r\n${login}Content-Length: 1000000\r\n\r\n`;
-  assertEquals(
-    await statuses(put + "v".repeat(1_000_000) + get("/v1/keys/k", login + large) + last),
-    ["204", "200", "200"],
-    "a user's connection has none of these limits",
+    const put = `PUT /v1/keys/k HTTP/1.1\r\nHost: localhost\r\n${login}Content-Length: 1000000\r\n\r\n`;
+    assertEquals(
+      await statuses(put + "v".repeat(1_000_000) + get("/v1/keys/k", login + large) + last),
+      ["204", "200", "200"],
+      "a user's connection has none of these limits",
+    );
+  });
+
+  Deno.test(`${scheme}: a proxy that is still sending a refused body gets the answer, and no broken pipe`, async () => {
+    const [port] = freePorts(1) as [number];
+    await using _ = await start({ http: { port, ...(usesTls && certified) } });
+    /** Send a body of 30 MB as nginx does. Returns how many bytes the node took before it closed the connection. */
+    const upload = async (headers: string, status: number) => {
+      using connection = await connect(port, usesTls);
+      const head = `PUT /v1/keys/k HTTP/1.0\r\nHost: localhost\r\n${headers}Content-Length: 30000000\r\n\r\n`;
+      const startedAt = performance.now();
+      await connection.write(encodeUtf8(head));
+      const answer = new Uint8Array(4_096);
+      await connection.read(answer);
+      assertMatch(decodeUtf8(answer), new RegExp(`^HTTP/1.1 ${status}`));
+      const part = new Uint8Array(100_000);
+      let sentBytes = 0;
+      try {
+        while (sentBytes < 30e6) sentBytes += await connection.write(part.subarray(0, 30e6 - sentBytes));
+      } catch {
+        // The node has closed the connection.
+      }
+      return { sentBytes, openMs: performance.now() - startedAt };
+    };
+    const user = await upload(`Authorization: Basic ${btoa(`ann:${password}`)}\r\n`, 413);
+    assertEquals(user.sentBytes, 30e6);
+    const stranger = await upload("", 401);
+    assert(stranger.openMs > 900, `the connection was closed after ${stranger.openMs} ms`);
+    assert(stranger.sentBytes < 30e6, "the node has read the whole body of a stranger");
+  });
+}
+
+Deno.test("strangers: the node does not parse the thousands of chunks in the body of a stranger", async () => {
+  let parsedBytes = 0;
+  const server = createServer().on("connection", (socket) => {
+    const stranger = new Stranger(socket, () => socket.destroy());
+    server.on("request", (request) => {
+      stranger.onRequest();
+      request.on("data", ({ length }) => parsedBytes += length).on("error", () => {});
+    });
+  });
+  const [port] = freePorts(1) as [number];
+  await once(server.listen(port, "127.0.0.1"), "listening");
+  await exchange(
+    port,
+    `PUT / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n${"1\r\na\r\n".repeat(10_000)}`,
   );
-});
-
-Deno.test("HTTP: a proxy that is still sending a refused body gets the answer, and no broken pipe", async () => {
-  const [port] = freePorts(1) as [number];
-  await using _ = await start({ http: { port } });
-  /** Send a body of 30 MB as nginx does. Returns how many bytes the node has taken before it closed the connection. */
-  const upload = async (headers: string, status: number) => {
-    using connection = await Deno.connect({ hostname: "127.0.0.1", port });
-    const head = `PUT /v1/keys/k HTTP/1.0\r\nHost: localhost\r\n${headers}Content-Length: 30000000\r\n\r\n`;
-    const startedAt = performance.now();
-    await connection.write(encodeUtf8(head));
-    const answer = new Uint8Array(4_096);
-    await connection.read(answer);
-    assertMatch(decodeUtf8(answer), new RegExp(`^HTTP/1.1 ${status}`));
-    const part = new Uint8Array(100_000);
-    let sentBytes = 0;
-    try {
-      while (sentBytes < 30e6) sentBytes += await connection.write(part.subarray(0, 30e6 - sentBytes));
-    } catch {
-      // The node has closed the connection.
-    }
-    return { sentBytes, openMs: performance.now() - startedAt };
-  };
-  const user = await upload(`Authorization: Basic ${btoa(`ann:${password}`)}\r\n`, 413);
-  assertEquals(user.sentBytes, 30e6);
-  const stranger = await upload("", 401);
-  assert(stranger.openMs > 900, `the connection was closed after ${stranger.openMs} ms`);
-  assert(stranger.sentBytes < 30e6, "the node has read the whole body of a stranger");
+  await once(server.close(), "close");
+  assert(parsedBytes > 0 && parsedBytes < 500, `${parsedBytes} chunks were parsed`);
 });
 
 Deno.test("rediss: the Redis port uses the certificate of the HTTP port, also through Sentinel and after a renewal", async () => {
