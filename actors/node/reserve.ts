@@ -31,7 +31,7 @@ const AGAIN_MAX_MS = 600_000;
 const NAME = "reserve";
 /** The fraction of the reserve that deletes may use. */
 const DELETES_SHARE = 1 / 4;
-/** While the disk has plenty of room, a measurement of its free space is used for this long. */
+/** A measurement of the free space is used for this long, unless the disk is nearly full or a file was removed. */
 const MEASURED_MS = 10;
 /** Freeing space stays urgent for this long after a refusal. Otherwise the first freed bytes would end the work. */
 const URGENT_MS = 60_000;
@@ -55,6 +55,8 @@ export class Reserve {
   #lentBytes = 0;
   /** Until `untilMs`, records of `leftBytes` in total are admitted without another measurement. */
   #allowance = { untilMs: -Infinity, leftBytes: 0 };
+  /** Until `untilMs`, records of `leastBytes` or more find no room without another measurement, which is slow. */
+  #shortage = { untilMs: -Infinity, leastBytes: 0 };
   /** The size of the last record that was refused; 0 if a record has found room since. */
   #refusedBytes = 0;
   /** When a write was last refused for lack of space, by `Clock.now`. */
@@ -93,7 +95,8 @@ export class Reserve {
 
   /** Why values are refused now (`full: …`); null if they are admitted. */
   get refusal(): string | null {
-    if (this.fullBytes === 0 || this.measureRoom() > this.#refusedBytes) return null;
+    if (this.fullBytes === 0) return null;
+    if (!this.#lacksRoom(this.#refusedBytes + 1) && this.measureRoom() > this.#refusedBytes) return null;
     return `full: ${this.directory}: no space left beside the reserve (storage.reserve), which only deletes may use`;
   }
 
@@ -122,17 +125,27 @@ export class Reserve {
   /** Reports that admitted records of `sizeBytes` were written, or have failed. */
   release(sizeBytes: number): void {
     this.#pendingBytes -= sizeBytes;
+    this.#shortage.untilMs = -Infinity;
   }
 
   #hasRoom(sizeBytes: number): boolean {
     const nowMs = this.environment.clock.now();
+    if (this.#lacksRoom(sizeBytes)) return false;
     if (nowMs >= this.#allowance.untilMs || sizeBytes > this.#allowance.leftBytes) {
       const roomBytes = this.measureRoom();
       this.#allowance = { untilMs: nowMs + MEASURED_MS, leftBytes: roomBytes / 2 };
-      if (roomBytes < sizeBytes) return false;
+      if (roomBytes < sizeBytes) {
+        this.#shortage = { untilMs: nowMs + MEASURED_MS, leastBytes: roomBytes + 1 };
+        return false;
+      }
     }
     this.#allowance.leftBytes -= sizeBytes;
     return true;
+  }
+
+  /** Whether a recent measurement has shown that a record of `sizeBytes` does not fit. */
+  #lacksRoom(sizeBytes: number): boolean {
+    return this.environment.clock.now() < this.#shortage.untilMs && sizeBytes >= this.#shortage.leastBytes;
   }
 
   /** Returns how many bytes of values fit beside the complete reserve; negative if the reserve lacks space. */
@@ -161,6 +174,7 @@ export class Reserve {
 
   /** Grows the file that reserves disk space back to its full size, as far as free space allows. */
   refill(): void {
+    this.#shortage.untilMs = -Infinity;
     if (!this.#isShort) return;
     const before = this.keptBytes;
     this.#keptBytes = this.#write(this.#path, before, this.wantedBytes);

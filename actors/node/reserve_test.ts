@@ -208,6 +208,28 @@ Deno.test("reserve: if the free space is unknown, values are refused while a par
   room(0);
   write(reserveDisk(disk, reserve), "data/all", MIB);
   assertEquals([reserve.admit(100, () => false), reserve.admit(100, () => true)], [false, true]);
-  disk.remove("data/all");
+  reserveDisk(disk, reserve).remove("data/all");
   assertEquals([reserve.admit(100, () => false), reserve.keptBytes], [true, MIB]);
+});
+
+Deno.test("reserve: a flood of writes on a full disk does not measure the free space for each of them", async () => {
+  const { simulation, environment, room } = machine();
+  let measurements = 0;
+  const disk = withMethod(environment.disk, "space", (directory: string) => {
+    measurements++;
+    return environment.disk.space(directory);
+  });
+  const reserve = new Reserve({ ...environment, disk }, "data", MIB);
+  reserve.keep();
+  await simulation.runFor(100);
+  room(0);
+  measurements = 0;
+  for (let i = 0; i < 1_000; i++) {
+    assert(!reserve.admit(100, () => false) && reserve.refusal !== null);
+    assert(reserve.admit(100, () => true));
+  }
+  assert(measurements < 10, `${measurements} measurements`);
+  room(MIB);
+  await simulation.runFor(100);
+  assert(reserve.admit(100, () => false));
 });
