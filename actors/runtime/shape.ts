@@ -193,13 +193,14 @@ export function record<const F extends Fields>(fields: F): Shape<RecordOf<F>> {
   };
 }
 
-/** Like {@link record}, but refuses unknown fields. Use it for files that people write, to find misspelt names. */
+/** Like {@link record}, but refuses unknown fields. Use it for what people write, to find misspelt names. */
 export function exact<const F extends Fields>(fields: F): Shape<RecordOf<F>> {
   const known = record(fields);
   return (value, path) => {
     for (const [name, stranger] of Object.entries(isPlain(value) ? value : {})) {
-      if (Object.hasOwn(fields, name)) continue;
-      const expected = `no field but ${Object.keys(fields).join(", ")}`;
+      if (stranger === undefined || Object.hasOwn(fields, name)) continue;
+      const names = Object.keys(fields).join(", ");
+      const expected = names === "" ? "no field" : `no field but ${names}`;
       throw new ShapeError(pathTo(path, name), expected, stranger);
     }
     return known(value, path);

@@ -137,11 +137,7 @@ function conflictIn(options: SetOptions & ConnectOptions): string | null {
 /** Returns a copy of the body of an administrative request. Throws if the node would ignore one of its fields. */
 export function readAdminBody<T>(kind: AskKind<OperatorProtocol>, body: T): T {
   if (!Object.hasOwn(ADMIN_REQUESTS, kind)) refuseName("admin", "request", String(kind), ADMIN_REQUESTS);
-  const known = checked<object>(kind, ADMIN_REQUESTS[kind].body, body, "");
-  for (const [name, value] of Object.entries(body as object)) {
-    if (value !== undefined && !Object.hasOwn(known, name)) refuse(`${kind} has no field ${name}`);
-  }
-  return structuredClone(known) as T;
+  return structuredClone(checked<object>(kind, ADMIN_REQUESTS[kind].body, body, "")) as T;
 }
 
 function checked<T>(verb: string, expected: Shape<T>, value: unknown, path: string): T {

@@ -86,7 +86,18 @@ const REFUSED: Readonly<Record<string, readonly [(client: Client) => unknown, Re
   "options in place of an amount": [(c) => c.increment("k", wrong({ timeoutMs: 1 })), /not object/],
   "a value in place of merge": [(c) => c.update("k", wrong("v")), /needs a function/],
   "a misspelt request": [(c) => c.admin(wrong("staus"), wrong({})), /did you mean status/],
-  "a misspelt field of a request": [(c) => c.admin("leave", wrong({ epoc: 1 })), /leave has no field epoc/],
+  "a misspelt field of a request": [
+    (c) => c.admin("leave", wrong({ epoc: 1 })),
+    /leave: epoc: expected no field/,
+  ],
+  "a misspelt field inside a request": [
+    (c) =>
+      c.admin(
+        "changeUser",
+        wrong({ name: "a", rights: { role: "read", prefixes: [], prefix: "p" }, password: null }),
+      ),
+    /rights.prefix: expected no field/,
+  ],
   "text as discover": [() => Client.connect("a:1", wrong({ discover: "no" })), /discover: expected/],
   "one text as the secrets": [
     () => Client.connect("a:1", wrong({ secrets: "" })),

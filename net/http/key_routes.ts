@@ -253,6 +253,10 @@ export function contextText(context: Uint8Array): string {
 }
 
 export function contextOf(text: string): Uint8Array {
+  // An empty text is usually a variable that was not set. A delete with it would succeed, and delete nothing.
+  if (text === "") {
+    throw refusal("bad-context", "the context is empty: send that of an earlier answer, or none");
+  }
   const context = fromHex(text === NO_VERSIONS ? "" : text);
   if (context !== null) return context;
   throw refusal("bad-context", "the context is damaged: it must have an even number of hex digits");

@@ -106,7 +106,7 @@ Deno.test("a value keeps its content type, also as one of several siblings", asy
     (await send("GET", "/v1/keys/json", { headers: { accept: "application/json" } })).text[0],
     "{",
   );
-  for (const type of ["image/png", "image/gif"]) await put("two", type, { [CONTEXT]: "" });
+  for (const type of ["image/png", "image/gif"]) await put("two", type, { [CONTEXT]: "00" });
   const { text } = await send("GET", "/v1/keys/two", { headers: { accept: "multipart/mixed" } });
   assertEquals(text.match(/(?<=Content-Type: ).*(?=\r)/g), ["image/png", "image/gif"]);
   assertMatch((await put("a", "x".repeat(256))).text, /the content type must have 1 to 255 printable/);
@@ -251,4 +251,11 @@ Deno.test("a read honours Range, If-Range and If-Match, and accepts a date only 
     const seen = [answer.status, body === null ? null : answer.text, answer.headers["content-range"]];
     assertEquals(seen, [status, body, part], JSON.stringify(headers));
   }
+});
+
+Deno.test("an empty context is refused, because a delete with it would delete nothing", async () => {
+  const { send } = begin();
+  const { status, text } = await send("DELETE", "/v1/keys/a", { headers: { [CONTEXT]: "" } });
+  assertEquals(status, 400);
+  assertMatch(text, /the context is empty/);
 });

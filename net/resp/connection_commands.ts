@@ -103,6 +103,11 @@ function lineOf(client: Session): string {
     `lib-ver=${library.get("lib-ver") ?? ""}`;
 }
 
+function onOrOff(_: Session, [mode]: Arguments): Reply {
+  if (!["on", "off"].includes(word(mode))) throw new ReplyError(SYNTAX_ERROR);
+  return "OK";
+}
+
 const CLIENT: Commands = {
   id: keyless(2, "Returns the number of the connection.", ({ id }) => id),
   getname: keyless(2, "Returns the name of the connection.", ({ name }) => name === "" ? null : bulk(name)),
@@ -117,15 +122,15 @@ const CLIENT: Commands = {
     return "OK";
   }),
   info: keyless(2, "Describes the connection.", (client) => bulk(`${lineOf(client)}\n`)),
-  list: keyless(-2, "Describes all connections of this node.", ({ server, user }) => {
+  list: keyless(2, "Describes all connections of this node.", ({ server, user }) => {
     // CLIENT LIST shows the names and addresses of other users, which only administrators may see.
     if (user !== null && !mayDo(user, "admin")) {
       throw new ReplyError(`NOPERM user ${user.name} may not list the connections`);
     }
     return bulk([...server.sessions].map((client) => `${lineOf(client)}\n`).join(""));
   }),
-  "no-evict": keyless(3, "Does nothing: no connection is evicted.", () => "OK"),
-  "no-touch": keyless(3, "Does nothing: reads leave no trace.", () => "OK"),
+  "no-evict": keyless(3, "Does nothing: no connection is evicted.", onOrOff),
+  "no-touch": keyless(3, "Does nothing: reads leave no trace.", onOrOff),
 };
 
 /** The maximum number of channels, and also of patterns, to which a connection can subscribe. */

@@ -49,8 +49,7 @@ async function put(
   value: Uint8Array | null,
   words: Arguments,
 ): Promise<Reply> {
-  const options = optionsIn(words, ["context", "r", "w"]);
-  countIn(options, "r"); // validate the option R, although a write does not use it
+  const options = optionsIn(words, ["context", "w"]);
   const given = options.get("context");
   const context = given === undefined ? undefined : fromHex(latin1(given));
   if (context === null) throw new ReplyError("ERR the context is damaged; send it as DENAMO.GET returned it");
@@ -63,7 +62,7 @@ export const DENAMO: Commands = {
   "denamo.get": reads(-2, "Returns all values of a key, and their context. Option: R replicas.", get),
   "denamo.put": writes(
     -3,
-    "Writes a value in place of those in a context. Returns the new context. Options: CONTEXT c, W n, R n (ignored).",
+    "Writes a value in place of those in a context. Returns the new context. Options: CONTEXT c, W replicas.",
     (client, [key, value, ...options]) => put(client, key!, value!, options),
   ),
   "denamo.del": writes(

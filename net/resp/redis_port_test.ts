@@ -563,3 +563,28 @@ Deno.test("a Redis client that does not log in within a few seconds is disconnec
   for (const client of [stranger, former]) await assertRejects(() => simulation.complete(client.ask("PING")));
   assertEquals(await simulation.complete(user.ask("PING")), "PONG");
 });
+
+Deno.test("a Redis command is refused if it has an option that the node would ignore", async () => {
+  await simulated(9, async (connect) => {
+    const client = await connect(0);
+    const commands = [
+      "CLIENT LIST ID 9",
+      "COMMAND LIST FILTERBY PATTERN get",
+      "CLIENT NO-EVICT maybe",
+      "CLIENT NO-TOUCH 1",
+      "DENAMO.PUT k v R 2",
+      "DENAMO.DEL k R 2",
+    ];
+    for (const command of commands) assertMatch(String(await client.ask(command)), /^-ERR/, command);
+    assertEquals(await client.ask("CLIENT NO-EVICT ON"), "OK");
+  });
+});
+
+Deno.test("a Redis client cannot stall a node by asking for the descriptions of very many names", async () => {
+  await simulated(9, async (connect) => {
+    const client = await connect(0);
+    for (const command of ["COMMAND INFO", "COMMAND DOCS", "CONFIG GET"]) {
+      assertMatch(String(await client.ask(command + " get".repeat(257))), /^-ERR ask for at most 256/);
+    }
+  });
+});

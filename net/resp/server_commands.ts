@@ -62,7 +62,15 @@ const CONFIG = {
   "maxmemory-policy": "noeviction",
 };
 
+/** The most names that COMMAND INFO, COMMAND DOCS and CONFIG GET take. The node serves nobody else while they run. */
+const MOST_NAMES = 256;
+
+function checkCount(names: Arguments): void {
+  if (names.length > MOST_NAMES) throw new ReplyError(`ERR ask for at most ${MOST_NAMES} names at once`);
+}
+
 function config(_: Session, patterns: Arguments): Reply {
+  checkCount(patterns);
   const wanted = patterns.map((pattern) => bulk(latin1(patternIn(pattern)).toLowerCase()));
   const settings = Object.entries(CONFIG).map(([name, value]) => [bulk(name), bulk(value)] as const);
   return new Map(settings.filter(([name]) => wanted.some((pattern) => matches(pattern, name))));
@@ -84,13 +92,14 @@ function description(name: string, { arity, keys = [0, 0, 0], isWrite, subcomman
 }
 
 function named(names: Arguments): (readonly [string, Command | undefined])[] {
+  checkCount(names);
   if (names.length === 0) return Object.entries(COMMANDS);
   return names.map(word).map((name) => [name, Object.hasOwn(COMMANDS, name) ? COMMANDS[name] : undefined]);
 }
 
 const COMMAND: Commands = {
   count: keyless(2, "Returns the number of commands.", () => Object.keys(COMMANDS).length),
-  list: keyless(-2, "Returns the names of all commands.", () => Object.keys(COMMANDS).map(bulk)),
+  list: keyless(2, "Returns the names of all commands.", () => Object.keys(COMMANDS).map(bulk)),
   info: keyless(-2, "Describes commands for programs.", (_, names) => {
     return named(names).map(([name, command]) => command === undefined ? null : description(name, command));
   }),

@@ -57,7 +57,7 @@ Deno.test("ioredis and node-redis read and write; through Sentinel they go on wh
         return new TextDecoder().decode(stdout).trim().split("\n");
       };
       const [context] = await cli(ports[0]!, "denamo.put cart book");
-      await cli(ports[1]!, `denamo.put cart pen context ${context} r 2 w 3`);
+      await cli(ports[1]!, `denamo.put cart pen context ${context} w 3`);
       assertEquals((await cli(ports[2]!, "denamo.get cart")).slice(2), ["values", "pen"]);
       assertEquals(await cli(ports[2]!, "denamo.put cart ink w 0"), ["ERR W must be at least 1"]);
       assertEquals(await cli(ports[2]!, "-3 get cart"), ["pen"]);

@@ -1,4 +1,7 @@
-/** The administrative requests, which people and tools send to the actor `operator` of a node. */
+/**
+ * The administrative requests, which people and tools send to the actor `operator` of a node. A node refuses unknown
+ * fields, because the sender may rely on them.
+ */
 
 import { MOST_PREFIXES, type Role, ROLES } from "../../../actors/access/users.ts";
 import { CONFLICT_POLICIES } from "../../../actors/objects/conflicts.ts";
@@ -17,7 +20,6 @@ import {
   oneOf,
   optional,
   real,
-  record,
   type Same,
   type Shape,
   type Shaped,
@@ -25,9 +27,9 @@ import {
   text,
 } from "../../../actors/runtime/shape.ts";
 
-const nothing = record({});
+const nothing = exact({});
 const address = text(LIMITS.nameBytes, 1);
-const member = record({
+const member = exact({
   id: hexId(16),
   address,
   zone: text(LIMITS.nameBytes),
@@ -61,13 +63,13 @@ const REQUESTS = {
   clusterState: { body: nothing, isForAll: true },
   overview: { body: nothing, isForAll: true },
   ring: { body: nothing, isForAll: true },
-  trace: { body: record({ id: hexId(16) }), role: "read" },
+  trace: { body: exact({ id: hexId(16) }), role: "read" },
   partitions: { body: nothing },
-  explain: { body: record({ key: bytes(LIMITS.keyBytes, 1), timeoutMs: integer(1, LIMITS.deadlineMs) }) },
+  explain: { body: exact({ key: bytes(LIMITS.keyBytes, 1), timeoutMs: integer(1, LIMITS.deadlineMs) }) },
   keys: {
-    body: record({
+    body: exact({
       place: nullable(
-        record({
+        exact({
           partition: integer(0, LIMITS.partitions),
           after: nullable(bytes(LIMITS.storedKeyBytes, 1)),
         }),
@@ -79,7 +81,7 @@ const REQUESTS = {
     isForAll: true,
   },
   items: {
-    body: record({
+    body: exact({
       key: bytes(LIMITS.keyBytes, 1),
       type: integer(0, 255),
       from: nullable(bytes(LIMITS.keyBytes + 1)),
@@ -90,24 +92,24 @@ const REQUESTS = {
     isForAll: true,
   },
   users: { body: nothing },
-  backupProgress: { body: record({ number: integer(1) }) },
+  backupProgress: { body: exact({ number: integer(1) }) },
   preview: {
-    body: record({
+    body: exact({
       kind: oneOf("join", "leave", "replace", "force-remove", "rebalance"),
       id: nullable(hexId(16)),
       member: nullable(member),
       known: nullable(address),
     }),
   },
-  join: { body: record({ known: address, ...planned }), isChange: true },
-  replace: { body: record({ known: address, old: hexId(16), ...planned }), isChange: true },
-  leave: { body: record(planned), isChange: true },
-  forceRemove: { body: record({ id: hexId(16), alive: optional(flag), ...planned }), isChange: true },
-  rebalance: { body: record(planned), isChange: true },
+  join: { body: exact({ known: address, ...planned }), isChange: true },
+  replace: { body: exact({ known: address, old: hexId(16), ...planned }), isChange: true },
+  leave: { body: exact(planned), isChange: true },
+  forceRemove: { body: exact({ id: hexId(16), alive: optional(flag), ...planned }), isChange: true },
+  rebalance: { body: exact(planned), isChange: true },
   cancel: { body: nothing, isChange: true },
   restoreVotes: { body: nothing, isChange: true },
   admit: {
-    body: record({
+    body: exact({
       member,
       cluster: text(LIMITS.nameBytes),
       partitions: integer(1, LIMITS.partitions),
@@ -121,19 +123,19 @@ const REQUESTS = {
     }),
     isChange: true,
   },
-  backup: { body: record({ directory: text(LIMITS.pathBytes, 1) }), isChange: true },
+  backup: { body: exact({ directory: text(LIMITS.pathBytes, 1) }), isChange: true },
   changeUser: {
-    body: record({
+    body: exact({
       name: text(LIMITS.nameBytes, 1),
       rights: nullable(
-        record({ role: oneOf(...ROLES), prefixes: list(text(LIMITS.keyBytes, 1), MOST_PREFIXES) }),
+        exact({ role: oneOf(...ROLES), prefixes: list(text(LIMITS.keyBytes, 1), MOST_PREFIXES) }),
       ),
       password: nullable(password),
     }),
     isChange: true,
   },
   background: {
-    body: record({ set: nullable(exact({ mostBytesPerS: nullable(integer(1)), isPaused: flag })) }),
+    body: exact({ set: nullable(exact({ mostBytesPerS: nullable(integer(1)), isPaused: flag })) }),
     isChange: true,
   },
 } as const;
