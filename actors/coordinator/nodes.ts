@@ -29,6 +29,8 @@ const PATIENCE = 4;
 const WEIGHT = 1 / 8;
 /** The shortest time between two probes of the same node. */
 const PROBE_MS = 200;
+/** A node that has received a large message needs time to store it. Its silence counts only after this time. */
+const STORING_MS = 2_000;
 /** The key that a probe reads. Any key works, because only the fact that the node answers matters. */
 const ANY_KEY = Uint8Array.of(0);
 
@@ -212,7 +214,7 @@ export class Nodes {
   silentMs(node: NodeId, askedAt: number): number {
     if (this.isHeldUp()) return 0;
     const { answeredAt, busyAt } = this.#peer(node);
-    return this.now() - Math.max(askedAt, answeredAt, busyAt);
+    return this.now() - Math.max(askedAt, answeredAt, busyAt + STORING_MS);
   }
 
   /** Called when a part of a large message has got through (`isBusy`), or when the connection has broken. */
