@@ -33,11 +33,17 @@ const gossip = fc.shuffledSubarray([0, 1, 2, 3].flatMap((a) => [0, 1, 2, 3].map(
   minLength: 16,
 });
 
-/** Exchanges the objects of the replicas in this order until nothing changes. */
-function converge(world: World, order: readonly (readonly [number, number])[]): void {
+/**
+ * Exchanges the objects of the replicas in this order until nothing changes. Calls `check` after each exchange, because
+ * a planted bug may double the siblings each time.
+ */
+function converge(world: World, order: readonly (readonly [number, number])[], check: () => void): void {
   for (let round = 0; round < 10; round++) {
     const before = world.replicas.map((replica) => replica.object);
-    for (const [from, to] of order) world.sync(world.replicas[from]!, world.replicas[to]!);
+    for (const [from, to] of order) {
+      world.sync(world.replicas[from]!, world.replicas[to]!);
+      check();
+    }
     if (equal(world.replicas.map((replica) => replica.object), before)) return;
   }
   throw new Error("the exchange never ends");
@@ -57,8 +63,7 @@ function play(
     world.step(step);
     check();
   }
-  converge(world, order);
-  check();
+  converge(world, order, check);
   for (const replica of world.replicas) assertEquals(replica.object, world.replicas[0]!.object);
 }
 
