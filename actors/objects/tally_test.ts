@@ -354,7 +354,8 @@ class World {
     const known = this.#withRestart(replica);
     const base = this.#base(known);
     // The sender changes only a counter that it has found. The counter may have expired since, and then lives on.
-    if (base?.value === null && this.#open(known).length === 0) return;
+    // But nobody finds a counter that the expirer has deleted, whatever increments it had before.
+    if (base?.value === null && (base.expires < Infinity || this.#open(known).length === 0)) return;
     const created = this.#createVersion(replica, { value: encodeUtf8("ignored"), ageMs: 1 }, expires);
     assert(created !== null);
     replica.known = known;
