@@ -115,7 +115,10 @@ Deno.test("a node that starts with an empty directory at a member's address refu
     return ended.code === 0 ? null : ended;
   });
   assertMatch(refused.err, /elsewhere.* denamo replace 127\.0\.0\.1:\d+ -p \d+ --known-cluster-node/);
-  assert(lone.err.some((line) => line.includes("refuses writes") && line.includes("elsewhere")));
+  await until(
+    "the line in the log",
+    () => lone.err.find((line) => line.includes("refuses writes") && line.includes("elsewhere")) ?? null,
+  );
   const status = await denamo(["status", "-p", `${ports[1]}`]);
   assertEquals(JSON.parse(status.out).directory, `${scratch.path}/elsewhere`);
 });

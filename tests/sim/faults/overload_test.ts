@@ -85,7 +85,9 @@ async function wellKnown({ cluster, world }: Stage): Promise<Client[]> {
  */
 async function overload(node: StageNode): Promise<Burst & { dropped: number; done: number }> {
   const { promise, resolve } = Promise.withResolvers<Burst & { dropped: number; done: number }>();
-  await onStage({ nodes: 3, node }, async (stage) => {
+  // The small reserve of a simulated node would make its files small, and the slow disk would then be busy with them.
+  const storage = { reserveBytes: 0, ...node.storage };
+  await onStage({ nodes: 3, node: { ...node, storage } }, async (stage) => {
     const { cluster, world, until } = stage;
     const clients = await wellKnown(stage);
     slowDisks(world, 2_000);
