@@ -23,4 +23,4 @@ export { Client } from "./net/client/client.ts";
 export { type ClientErrorCode, DenamoError } from "./net/client/errors.ts";
 export { GetResult } from "./net/client/found.ts";
 export { Cluster } from "./net/cluster/cluster.ts";
-export { Node } from "./net/node.ts";
+export { Node } from "./net/server/node.ts";

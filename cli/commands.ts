@@ -1,6 +1,6 @@
 /** All commands. `denamo help` loads them and must be fast, so a command imports large modules only when it runs. */
 
-import { type Command, command, CommandError, EXIT } from "./command.ts";
+import { type Command, command, CommandError, EXIT } from "./common/command.ts";
 import { backup } from "./commands/backup.ts";
 import { bench } from "./commands/bench.ts";
 import { cluster } from "./commands/cluster.ts";
@@ -25,7 +25,7 @@ import { userAdd, userList, userPassword, userRemove } from "./commands/user.ts"
 import { exportKeys, importKeys } from "./commands/transfer.ts";
 import { version } from "./commands/version.ts";
 import { clusterState, explain, ring } from "./commands/view_commands.ts";
-import { watch } from "./commands/watch.ts";
+import { watch } from "./watch/watch.ts";
 import { completionScript, type Shell, SHELLS } from "./completions.ts";
 import { run } from "./run.ts";
 

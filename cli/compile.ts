@@ -8,7 +8,7 @@ import { createHash } from "node:crypto";
 import { readFileSync, rmSync, statSync } from "node:fs";
 import configuration from "../deno.json" with { type: "json" };
 import { COMMIT_FILE, commitOf } from "./commands/version.ts";
-import { PERMISSIONS, V8_FLAGS } from "./local_node.ts";
+import { PERMISSIONS, V8_FLAGS } from "./common/local_node.ts";
 
 /** Maps each target platform of `deno compile` to the file name of the compiled program. */
 export const TARGETS: Readonly<Record<string, string>> = {

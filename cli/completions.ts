@@ -1,6 +1,6 @@
 /** Generates shell completion scripts. The scripts are static, because starting denamo on each Tab would be slow. */
 
-import type { Command } from "./command.ts";
+import type { Command } from "./common/command.ts";
 
 export const SHELLS = ["bash", "zsh", "fish"] as const;
 

@@ -1,4 +1,4 @@
-import { assert, assertEquals, assertMatch } from "../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../storage/util/testing/assert.ts";
 import { completionScript, SHELLS } from "./completions.ts";
 import { COMMANDS } from "./commands.ts";
 import { run } from "./run.ts";

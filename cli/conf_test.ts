@@ -6,13 +6,13 @@
 import { parse, parseAll } from "@std/yaml";
 import type { Service } from "kubernetes-types/core/v1.d.ts";
 import type { StatefulSet } from "kubernetes-types/apps/v1.d.ts";
-import { assert, assertEquals } from "../actors/runtime/testing/assert.ts";
-import type { NodeOptions } from "../net/node.ts";
+import { assert, assertEquals } from "../storage/util/testing/assert.ts";
+import type { NodeOptions } from "../net/server/node.ts";
 import { Cluster } from "../net/cluster/cluster.ts";
 import { nodeMetrics, portMetrics } from "../net/http/metrics.ts";
-import { Histogram, RequestFigures } from "../net/request_figures.ts";
-import { FIELDS } from "./config.ts";
-import { parseFlags } from "./flags.ts";
+import { Histogram, RequestFigures } from "../actors/kv/request_metrics.ts";
+import { FIELDS } from "./common/config.ts";
+import { parseFlags } from "./common/flags.ts";
 import { COMMANDS } from "./commands.ts";
 import { run } from "./run.ts";
 import { World, type WorldOptions } from "./testing/world.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { beginEarlyStop, versionProblem } from "./before_loading.ts";
+import { beginEarlyStop, versionProblem } from "./common/before_loading.ts";
 
 if (import.meta.main) {
   const problem = versionProblem(Deno.version.deno);

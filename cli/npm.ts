@@ -27,7 +27,7 @@ export function buildPackage(output: string): void {
       filter: (path) => path.endsWith(".d.ts") || statSync(path).isDirectory(),
     });
 
-    const real = `${copy}/actors/runtime/real`;
+    const real = `${copy}/net/sockets`;
     for (const name of ["network", "secure_network"]) {
       copyFileSync(`${real}/node_network.ts`, `${real}/${name}.ts`);
     }

@@ -1,6 +1,6 @@
 /** Tests that a command which goes on to other members stays in the cluster of the node that the user has named. */
 
-import { assert, assertEquals } from "../actors/runtime/testing/assert.ts";
+import { assert, assertEquals } from "../storage/util/testing/assert.ts";
 import { run } from "./run.ts";
 import { MEMBERS } from "./testing/states.ts";
 import { Refused, World } from "./testing/world.ts";

@@ -1,8 +1,8 @@
 /** The program that `main.ts` loads. To start fast, it imports the client and node modules only on demand. */
 
-import { type Context, given } from "./command.ts";
+import { type Context, given } from "./common/command.ts";
 import { run } from "./run.ts";
-import { RealTerminal } from "./terminal.ts";
+import { RealTerminal } from "./common/terminal.ts";
 
 export async function main(): Promise<void> {
   const terminal = new RealTerminal();
@@ -10,7 +10,7 @@ export async function main(): Promise<void> {
     terminal,
     async connect(addresses, zone, clusterId) {
       const { Client } = await import("../net/client/client.ts");
-      const { connectOptionsFrom } = await import("./keys.ts");
+      const { connectOptionsFrom } = await import("./common/keys.ts");
       const options = connectOptionsFrom(terminal, addresses);
       return await Client.connect(
         addresses,
@@ -19,11 +19,11 @@ export async function main(): Promise<void> {
     },
     async startNode(options) {
       Deno.permissions.revokeSync({ name: "run" }); // a node never starts another program
-      const { Node } = await import("../net/node.ts");
+      const { Node } = await import("../net/server/node.ts");
       return await Node.start(options);
     },
     async environment() {
-      const { realEnvironment } = await import("../actors/runtime/real/mod.ts");
+      const { realEnvironment } = await import("../net/sockets/real_environment.ts");
       return realEnvironment({ node: "denamo" });
     },
   };

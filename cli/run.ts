@@ -1,11 +1,11 @@
 /** Runs a command line: finds the command, parses its flags, runs it, and turns errors into exit codes. */
 
-import { didYouMean } from "../net/client/suggest.ts";
-import { type Command, CommandError, type Context, EXIT, WHERE } from "./command.ts";
+import { didYouMean } from "../storage/util/suggest.ts";
+import { type Command, CommandError, type Context, EXIT, WHERE } from "./common/command.ts";
 import { version } from "./commands/version.ts";
-import { asksForHelp, describeFlags, type Flags, isHelp, parseFlags } from "./flags.ts";
-import { isRequestFailure, messageOf, type RequestFailure } from "./node_client.ts";
-import { type Paint, paint } from "./paint.ts";
+import { asksForHelp, describeFlags, type Flags, isHelp, parseFlags } from "./common/flags.ts";
+import { isRequestFailure, messageOf, type RequestFailure } from "./common/node_client.ts";
+import { type Paint, paint } from "./common/paint.ts";
 
 /** Maps command names from other tools, such as `rm`, to the denamo commands that the error message suggests. */
 const SYNONYMS: ReadonlyMap<string, string> = new Map([
@@ -59,7 +59,9 @@ async function runCommand(command: Command, rest: readonly string[], context: Co
  */
 async function withVariables(flags: Flags, { terminal }: Context) {
   if (flags["port"] !== WHERE.port) return { flags, problems: [] };
-  const { values: { port }, problems } = (await import("./config.ts")).readVariables(terminal.variables());
+  const { values: { port }, problems } = (await import("./common/config.ts")).readVariables(
+    terminal.variables(),
+  );
   return {
     flags: port ? { ...flags, port: { ...WHERE.port, absent: { value: port } } } : flags,
     problems: problems.filter((problem) => /DENAMO_(USER|SECRET|PORT\b)/.test(problem)),

@@ -1,5 +1,5 @@
-import { assert, assertEquals, assertMatch, assertRejects } from "../actors/runtime/testing/assert.ts";
-import { type Disk, DiskError, type Environment } from "../actors/runtime/environment.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../storage/util/testing/assert.ts";
+import { type Disk, DiskError, type Environment } from "../storage/env/environment.ts";
 import { COMMANDS } from "./commands.ts";
 import { run } from "./run.ts";
 import { Exited, Refused, World, type WorldOptions } from "./testing/world.ts";

@@ -1,9 +1,9 @@
-import { findProblems } from "../actors/operator/problems.ts";
-import { CASES, WELL } from "../actors/operator/testing/facts.ts";
-import { Memory, type Verdict } from "../actors/operator/verdict.ts";
-import { assert, assertEquals, assertMatch } from "../actors/runtime/testing/assert.ts";
-import { parseFlags } from "./flags.ts";
-import { paint } from "./paint.ts";
+import { findProblems } from "../actors/admin/problems.ts";
+import { CASES, WELL } from "../actors/admin/testing/facts.ts";
+import { Memory, type Verdict } from "../actors/messages/verdict.ts";
+import { assert, assertEquals, assertMatch } from "../storage/util/testing/assert.ts";
+import { parseFlags } from "./common/flags.ts";
+import { paint } from "./common/paint.ts";
 import { COMMANDS } from "./commands.ts";
 import { run } from "./run.ts";
 import { Refused, World } from "./testing/world.ts";

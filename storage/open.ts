@@ -4,10 +4,10 @@
  * @module
  */
 
-import { StillDisk } from "../actors/runtime/still_disk.ts";
+import { StillDisk } from "./env/overlay_disk.ts";
 import { openBitcaskEngine } from "./bitcask/engine.ts";
-import type { Engine } from "./engine.ts";
-import type { EngineName } from "./engines.ts";
+import type { Engine } from "./engine/engine.ts";
+import type { EngineName } from "./engine/engines.ts";
 import { openLsmEngine } from "./lsm/engine.ts";
 import type { LsmOptions } from "./lsm/options.ts";
 import { type MemoryEngineOptions, openMemoryEngine } from "./memory/engine.ts";
@@ -34,9 +34,9 @@ const IDLE: Readonly<Record<EngineName, Record<string, number>>> = {
  * @throws {EngineError} `locked`, `newer`, `corrupt`, `full`, `io`
  * @example
  * ```ts
- * import { storeDirectory } from "./engines.ts";
+ * import { storeDirectory } from "./engine/engines.ts";
  * import { openEngine } from "./open.ts";
- * import { realEnvironment } from "../actors/runtime/real/mod.ts";
+ * import { realEnvironment } from "../net/sockets/real_environment.ts";
  * import { assertEquals } from "@std/assert";
  *
  * const directory = storeDirectory(await Deno.makeTempDir(), "memory");

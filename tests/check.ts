@@ -4,7 +4,7 @@
  */
 
 import denoJson from "../deno.json" with { type: "json" };
-import { PERMISSIONS } from "../cli/local_node.ts";
+import { PERMISSIONS } from "../cli/common/local_node.ts";
 
 /** The steps. Each has a name for people, and the arguments of `deno`. */
 function steps(options: readonly string[]): [name: string, args: string[]][] {

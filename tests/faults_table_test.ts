@@ -1,6 +1,6 @@
 /** Checks that every fault has a line in `FAULTS.md`, and at least one test. */
 
-import { assert, assertEquals, assertMatch } from "../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../storage/util/testing/assert.ts";
 import { allRows, ANCESTORS, listed, rowsOf, untested } from "./faults_table.ts";
 
 const LIST = Deno.readTextFileSync(new URL("FAULTS.md", import.meta.url));

@@ -4,10 +4,10 @@
  * both commands in `histories.txt` and `mutants.txt`. If it is started again with the same folder, it continues.
  */
 
-import { defaulted, describeFlags, parseFlags } from "../cli/flags.ts";
-import * as kind from "../cli/kinds.ts";
-import { PERMISSIONS } from "../cli/local_node.ts";
-import { RealTerminal, type Terminal } from "../cli/terminal.ts";
+import { defaulted, describeFlags, parseFlags } from "../cli/common/flags.ts";
+import * as kind from "../cli/common/kinds.ts";
+import { PERMISSIONS } from "../cli/common/local_node.ts";
+import { RealTerminal, type Terminal } from "../cli/common/terminal.ts";
 
 const FLAGS = {
   hours: defaulted(kind.number(0.001, 1e6), 8, "How long"),

@@ -1,4 +1,4 @@
-import { assertEquals } from "../actors/runtime/testing/assert.ts";
+import { assertEquals } from "../storage/util/testing/assert.ts";
 import * as texts from "../net/http/page/texts.ts";
 import { moduleWith } from "./publish.ts";
 

@@ -1,4 +1,4 @@
-import { assertEquals } from "../actors/runtime/testing/assert.ts";
+import { assertEquals } from "../storage/util/testing/assert.ts";
 import { argumentsOf, countsLine, readSummary } from "./run.ts";
 
 Deno.test("run: the numbers of passed and failed tests are read from the output of `deno test`, coloured or not", () => {

@@ -17,8 +17,42 @@ export interface Import {
 /** All files of the repository, and what they import from it. */
 export type ImportGraph = ReadonlyMap<string, readonly Import[]>;
 
-/** The layers, from the top down. A file may import from its own layer and from those below. */
-const LAYERS = ["mod", "cli", "net", "actors", "storage", "actors/objects", "actors/runtime"] as const;
+/**
+ * The layers, from the bottom up. A file imports only from its own layer and from earlier lines of this list. Layers on
+ * one line do not import each other. `.github/ARCHITECTURE.md` describes the layers in the same order.
+ */
+export const LAYERS: readonly (readonly string[])[] = [
+  ["storage/util/"],
+  ["storage/env/"],
+  ["storage/engine/"],
+  ["storage/keys/"],
+  ["storage/journal/"],
+  ["storage/memory/", "storage/bitcask/", "storage/lsm/"],
+  ["storage/open.ts"],
+  ["actors/dynamo/object/"],
+  ["actors/dynamo/ring/", "actors/dynamo/merkle/"],
+  ["actors/dynamo/gossip/", "actors/dynamo/quorum/", "actors/dynamo/recovery/"],
+  ["actors/runtime/"], // after the paper, so that the paper cannot import it
+  ["actors/simulated/"],
+  ["actors/messages/"],
+  ["actors/kv/"],
+  ["actors/coordinator/", "actors/replica_store/", "actors/membership/", "actors/repair/"],
+  ["actors/admin/"],
+  ["actors/node/"],
+  ["net/sockets/"],
+  ["net/wire/"],
+  ["net/client/"],
+  ["net/native/"],
+  ["net/http/", "net/redis/"],
+  ["net/server/"],
+  ["net/cluster/"],
+  ["net/api/"],
+  ["mod.ts"],
+  ["cli/"],
+];
+
+/** These layers know nothing of databases, although the list has them after the paper. */
+const GENERAL = ["actors/runtime/", "actors/simulated/"];
 
 /** Whether a file is test code, which may import across layers. */
 export function isTest(path: string): boolean {
@@ -26,12 +60,19 @@ export function isTest(path: string): boolean {
 }
 
 /** The layer of a product file; undefined outside all layers. */
-export function layerOf(path: string): (typeof LAYERS)[number] | undefined {
-  if (path === "mod.ts") return "mod";
-  return [...LAYERS].reverse().find((layer) => path.startsWith(`${layer}/`));
+function layerOf(path: string): string | undefined {
+  return LAYERS.flat().find((layer) => path.startsWith(layer));
 }
 
-/** Product files that import tests or a higher layer, and unit tests outside of cli that import cli. */
+function mayImport(from: string, to: string): boolean {
+  const lineOf = (layer: string) => LAYERS.findIndex((line) => line.includes(layer));
+  if (GENERAL.includes(from) && to.startsWith("actors/dynamo/")) return false;
+  return from === to || lineOf(to) < lineOf(from);
+}
+
+/**
+ * Product files that are in no layer or import tests or a higher layer, and unit tests outside of cli that import cli.
+ */
 export function layeringProblems(graph: ImportGraph): Problem[] {
   const problems: Problem[] = [];
   for (const [path, imports] of graph) {
@@ -43,9 +84,12 @@ export function layeringProblems(graph: ImportGraph): Problem[] {
       }
       const [from, target] = [layerOf(path), layerOf(to)];
       if (isTest(to)) problems.push(`${path} imports ${to}: nobody imports tests`);
-      else if (from && target && LAYERS.indexOf(target) < LAYERS.indexOf(from)) {
-        problems.push(`${path} imports ${to}: ${from} may not know ${target} (${LAYERS.join(" -> ")})`);
+      else if (from && target && !mayImport(from, target)) {
+        problems.push(`${path} imports ${to}: ${from} may not know ${target} (see LAYERS in tests/tidy.ts)`);
       }
+    }
+    if (!isTest(path) && !layerOf(path)) {
+      problems.push(`${path} is in no layer (see LAYERS in tests/tidy.ts)`);
     }
   }
   return problems;
@@ -75,11 +119,35 @@ function reachedFrom(graph: ImportGraph, paths: readonly string[]): Set<string> 
 }
 
 /** Imports between two folders that are part of a circle: the imported file imports the first one, directly or not. */
-export function circles(graph: ImportGraph): Problem[] {
+export function fileCircles(graph: ImportGraph): Problem[] {
   const folderOf = (path: string) => path.slice(0, path.lastIndexOf("/"));
   return [...graph].flatMap(([path, imports]) =>
     imports.filter(({ to }) => folderOf(to) !== folderOf(path) && reachedFrom(graph, [to]).has(path))
       .map(({ to }) => `${path} imports ${to}, which imports it back: no circle may span two folders`)
+  );
+}
+
+/**
+ * Folders of the product that import each other, directly or not, at any depth. A folder includes its subfolders when
+ * it is compared with its neighbours. The files directly in a folder count as one more subfolder, named `*`.
+ */
+export function folderCircles(graph: ImportGraph): Problem[] {
+  const folders = new Map<string, (Import & { readonly example: string })[]>();
+  for (const [path, imports] of graph) {
+    for (const { to, typeOnly } of isTest(path) ? [] : imports) {
+      if (!to.endsWith(".ts")) continue;
+      const [ours, theirs] = [path, to].map((file) => file.replace(/(?<=\/)[^/]*$/, "*").split("/"));
+      const depth = ours!.findIndex((name, index) => name !== theirs![index]) + 1;
+      if (depth === 0) continue;
+      const [from, target] = [ours!, theirs!].map((names) => names.slice(0, depth).join("/"));
+      const known = folders.get(from!) ?? [];
+      if (known.some(({ to }) => to === target)) continue;
+      folders.set(from!, [...known, { to: target!, typeOnly, example: `${path} imports ${to}` }]);
+    }
+  }
+  return [...folders].flatMap(([from, imports]) =>
+    imports.filter(({ to }) => reachedFrom(folders, [to]).has(from))
+      .map(({ to, example }) => `${from} and ${to} are in a circle of folders: ${example}`)
   );
 }
 
@@ -89,7 +157,7 @@ export function deadFiles(graph: ImportGraph, isRoot: (path: string) => boolean)
   return [...graph.keys()].filter((path) => !reached.has(path)).map((path) => `${path}: nothing reaches it`);
 }
 
-const SEAM = "reach it through the Environment (actors/runtime/environment.ts): ";
+const SEAM = "reach it through the Environment (storage/env/environment.ts): ";
 
 /** Names that may not be used, with what to use instead. */
 const BANNED_NAMES: Readonly<Record<string, string>> = {
@@ -143,7 +211,7 @@ const BANNED_OF_CRYPTO = new Set([
 
 /** Whether a file may use the clock, the disk and the network directly. */
 export function mayTouchTheWorld(path: string): boolean {
-  return ["actors/runtime/real/", "cli/", "tests/"].some((place) => path.startsWith(place));
+  return ["storage/env/real/", "net/sockets/", "cli/", "tests/"].some((place) => path.startsWith(place));
 }
 
 /** Longest function that is not reported, in lines. */

@@ -3,7 +3,7 @@
  * work. Planted violations show that each check works.
  */
 
-import { assert, assertEquals, assertMatch } from "../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../storage/util/testing/assert.ts";
 import denoJson from "../deno.json" with { type: "json" };
 import * as tidy from "./tidy.ts";
 
@@ -33,56 +33,28 @@ const ENTRIES = new Set([
   "tests/outside/stranger.ts", // floods a node with connections, started as a process
 ]);
 
-/**
- * Pure files use no I/O, no clock and no random numbers. In the folder of an actor all files are pure, except for
- * the actor itself, whose file has the name of the folder. Elsewhere only the files in this list are pure.
- */
+/** Pure files use no I/O, no clock and no random numbers. All files in these folders are pure. */
+const PURE_FOLDERS = ["storage/util/", "storage/keys/", "actors/dynamo/", "actors/messages/"];
+
+/** The pure files in other folders. */
 const PURE = new Set([
-  ...[
-    "bytes",
-    "crc32c",
-    "limits",
-    "msgpack",
-    "murmur3",
-    "number_map",
-    "periodic",
-    "messages",
-    "recent",
-    "restart_policy",
-    "binary",
-    "protocol_version",
-    "byte_reader",
-    "byte_writer",
-    "shape",
-    "shell_word",
-    "slab",
-  ]
-    .map((name) => `actors/runtime/${name}.ts`),
-  ...["command", "completions", "config", "flags", "kinds", "paint"].map((name) => `cli/${name}.ts`),
-  ...["arena", "key_index", "key_order", "key_table", "sort_entries"].map((name) =>
-    `storage/keys/${name}.ts`
-  ),
+  ...["command", "config", "flags", "kinds", "paint"].map((name) => `cli/common/${name}.ts`),
   ...["block", "block_cache", "bloom", "cursor", "edit_codec", "index", "memtable"]
     .map((name) => `storage/lsm/${name}.ts`),
   ...["options", "pick", "table_key", "version", "write_control"].map((name) => `storage/lsm/${name}.ts`),
-  "actors/requests/coordinator_client.ts",
-  "actors/requests/tickets.ts",
-  "actors/runtime/address.ts",
-  "net/wire/frame.ts",
-  "net/wire/sent_at.ts",
-  "net/client/suggest.ts",
-  "net/repeated_field.ts",
-  "storage/engine.ts",
-  "storage/engines.ts",
-  "storage/log_records.ts",
+  "actors/runtime/messages.ts",
+  "actors/runtime/restart_policy.ts",
+  "cli/completions.ts",
+  "net/wire/frames/frame.ts",
+  "net/wire/frames/sent_at.ts",
+  "storage/engine/engine.ts",
+  "storage/engine/engines.ts",
+  "storage/env/address.ts",
+  "storage/journal/log_records.ts",
 ]);
 
 function isPure(path: string): boolean {
-  if (tidy.isTest(path)) return false;
-  const inActor =
-    /^actors\/(coordinator|gossiper|objects|replica_store|ring_manager|repair|listing)\/(\w+)\.ts$/
-      .exec(path);
-  return inActor ? inActor[2] !== inActor[1] : PURE.has(path);
+  return !tidy.isTest(path) && (PURE.has(path) || PURE_FOLDERS.some((folder) => path.startsWith(folder)));
 }
 
 /** The files that git tracks, and new ones that it does not ignore. */
@@ -180,7 +152,8 @@ Deno.test("imports respect the layers, form no cycle between folders and keep pu
   const graph = importGraph();
   assert(graph.size >= SOURCES.length, "the graph has every source");
   await test.step("files import only lower layers", () => none(tidy.layeringProblems(graph)));
-  await test.step("no circle of imports spans two folders", () => none(tidy.circles(graph)));
+  await test.step("no circle of imports spans two folders", () => none(tidy.fileCircles(graph)));
+  await test.step("no folders import each other", () => none(tidy.folderCircles(graph)));
   await test.step("pure files import only pure files", () => none(tidy.purityProblems(graph, isPure)));
   const isRoot = (path: string) => ENTRIES.has(path) || path.endsWith("_test.ts");
   await test.step("no file is unused", () => none(tidy.deadFiles(graph, isRoot)));
@@ -190,7 +163,8 @@ Deno.test("a program that imports the client alone loads no node, no storage eng
   const loaded = loadedBy(denoJson.exports["./client"]);
   assert(loaded.includes("net/client/calls.ts"), "the modules of the client are listed");
   const isForeign = (path: string) =>
-    /^(storage|actors\/(simulated|node|replica_store))\/|^net\/(node|cluster|native|http)/.test(path) ||
+    /^(storage\/(?!util|env)|actors\/(simulated|node|replica_store)\/|net\/(server|cluster|native|http))/
+      .test(path) ||
     path.startsWith("npm:");
   assertEquals(loaded.filter(isForeign), []);
   assert(loadedBy("mod.ts").some(isForeign), "the whole package loads them");
@@ -240,20 +214,39 @@ Deno.test("at most 10 % of the non-test source files are too long; overlong file
   assert(files.length <= Math.max(1, product.length / 10), "more than a tenth of the files are long");
 });
 
-Deno.test("planted bug is caught: a file imports a higher layer, a test or the command line", () => {
+Deno.test("planted bug is caught: a file imports a higher layer, a layer beside its own, a test or the command line", () => {
+  const of = (...paths: string[]) => paths.map((to) => ({ to, typeOnly: true }));
   const graph: tidy.ImportGraph = new Map([
-    ["storage/memory.ts", [{ to: "net/wire/frame.ts", typeOnly: true }]],
-    ["net/tcp.ts", [{ to: "tests/help.ts", typeOnly: false }, {
-      to: "actors/node/tree.ts",
-      typeOnly: false,
-    }]],
-    ["actors/node_test.ts", [{ to: "cli/run.ts", typeOnly: false }, { to: "mod.ts", typeOnly: false }]],
+    ["storage/memory/a.ts", of("net/wire/a.ts", "storage/util/a.ts", "storage/memory/b.ts")],
+    ["actors/dynamo/quorum/a.ts", of("actors/runtime/actor.ts", "actors/dynamo/ring/a.ts")],
+    ["actors/runtime/a.ts", of("actors/dynamo/object/a.ts")],
+    ["net/redis/a.ts", of("net/http/a.ts", "tests/help.ts", "actors/node/tree.ts")],
+    ["net/tcp.ts", of()],
+    ["actors/node_test.ts", of("cli/run.ts", "mod.ts")],
   ]);
-  assertEquals(tidy.layeringProblems(graph), [
-    "storage/memory.ts imports net/wire/frame.ts: storage may not know net " +
-    "(mod -> cli -> net -> actors -> storage -> actors/objects -> actors/runtime)",
-    "net/tcp.ts imports tests/help.ts: nobody imports tests",
+  assertEquals(tidy.layeringProblems(graph).map((problem) => problem.split(" (see")[0]), [
+    "storage/memory/a.ts imports net/wire/a.ts: storage/memory/ may not know net/wire/",
+    "actors/dynamo/quorum/a.ts imports actors/runtime/actor.ts: actors/dynamo/quorum/ may not know actors/runtime/",
+    "actors/runtime/a.ts imports actors/dynamo/object/a.ts: actors/runtime/ may not know actors/dynamo/object/",
+    "net/redis/a.ts imports net/http/a.ts: net/redis/ may not know net/http/",
+    "net/redis/a.ts imports tests/help.ts: nobody imports tests",
+    "net/tcp.ts is in no layer",
     "actors/node_test.ts imports cli/run.ts: nobody imports cli",
+  ]);
+});
+
+Deno.test("planted bug is caught: folders import each other, although no file is in a circle", () => {
+  const of = (...paths: string[]) => paths.map((to) => ({ to, typeOnly: true }));
+  const graph = new Map([
+    ["cli/a.ts", of("cli/x/a.ts", "net/a.ts")],
+    ["cli/x/b.ts", of("cli/y/deep/a.ts")],
+    ["cli/y/b.ts", of("cli/b.ts", "cli/z/a.ts")],
+    ["cli/z/a_test.ts", of("cli/a.ts")],
+  ]);
+  assertEquals(tidy.folderCircles(graph).map((problem) => problem.split(" are")[0]), [
+    "cli/* and cli/x",
+    "cli/x and cli/y",
+    "cli/y and cli/*",
   ]);
 });
 
@@ -265,7 +258,7 @@ Deno.test("planted bug is caught: a circle of imports spans two folders", () => 
     ["net/http/c.ts", of("net/http/d.ts")],
     ["net/http/d.ts", of("net/a.ts")],
   ]);
-  assertEquals(tidy.circles(graph).map((problem) => problem.split(",")[0]), [
+  assertEquals(tidy.fileCircles(graph).map((problem) => problem.split(",")[0]), [
     "net/b.ts imports net/http/c.ts",
     "net/http/d.ts imports net/a.ts",
   ]);
@@ -273,15 +266,15 @@ Deno.test("planted bug is caught: a circle of imports spans two folders", () => 
 
 Deno.test("planted bug is caught: a file that must have no side effects imports an actor", () => {
   const graph: tidy.ImportGraph = new Map([
-    ["actors/ring_manager/claim.ts", [
-      { to: "actors/ring_manager/ring_manager.ts", typeOnly: false },
-      { to: "actors/gossiper/gossiper.ts", typeOnly: true },
-      { to: "actors/runtime/bytes.ts", typeOnly: false },
+    ["actors/dynamo/ring/claim.ts", [
+      { to: "actors/membership/ring_manager.ts", typeOnly: false },
+      { to: "actors/membership/gossiper.ts", typeOnly: true },
+      { to: "storage/util/bytes.ts", typeOnly: false },
     ]],
   ]);
   const problems = tidy.purityProblems(graph, isPure);
   assertEquals(problems.length, 1);
-  assertMatch(problems[0]!, /claim\.ts is pure and imports actors\/ring_manager\/ring_manager\.ts/);
+  assertMatch(problems[0]!, /claim\.ts is pure and imports actors\/membership\/ring_manager\.ts/);
 });
 
 Deno.test("planted bug is caught: a file is imported only by unused files", () => {

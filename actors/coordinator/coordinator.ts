@@ -2,44 +2,44 @@
  * The coordinator handles every client request that reaches this node, from the listener or from another
  * coordinator, until the sender has an answer.
  *
- * `get_request.ts` and `put_request.ts` define what a request does. `read_quorum.ts` and `write_quorum.ts` define when
- * it has succeeded. The actor here keeps the table of requests under way, gives each request a number (its ticket),
- * passes messages between requests and replicas, and ends requests whose deadline has passed. It never waits: answers
- * arrive as messages, and each request is a state machine (as in Dynamo, section 6.4).
+ * `get_request.ts` and `put_request.ts` define what a request does. `actors/dynamo/quorum/read_quorum.ts` and
+ * `actors/dynamo/quorum/write_quorum.ts` define when it has succeeded. The actor here keeps the table of requests under
+ * way, gives each request a number (its ticket), passes messages between requests and replicas, and ends requests whose
+ * deadline has passed. It never waits: answers arrive as messages, and each request is a state machine (as in Dynamo,
+ * section 6.4).
  */
 
-import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
-import { crc32c } from "../runtime/crc32c.ts";
+import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
 import type { Handlers, Ref } from "../runtime/messages.ts";
-import { LIMITS } from "../runtime/limits.ts";
-import { NumberMap } from "../runtime/number_map.ts";
-import { Recent } from "../runtime/recent.ts";
-import type { ReadAnswer, WriteAnswer } from "../replica_store/key_requests.ts";
-import { type NodeId, type RequestId, STORE_PREFIX } from "../objects/ids.ts";
-import { effectiveQuorum, type Quorum, type Ring } from "../ring_manager/ring.ts";
-import type { Collection } from "../replica_store/collection_rounds.ts";
-import type { ConflictPolicy } from "../objects/conflicts.ts";
-import type { Budget } from "../repair/budget.ts";
-import type { RingManagerProtocol } from "../ring_manager/ring_protocol.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { NumberMap } from "../../storage/util/number_map.ts";
+import { Recent } from "../../storage/util/recent.ts";
+import type { ReadAnswer, WriteAnswer } from "../dynamo/quorum/answers.ts";
+import { type NodeId, type RequestId, STORE_PREFIX } from "../dynamo/object/ids.ts";
+import { effectiveQuorum, type Quorum, type Ring } from "../dynamo/ring/ring.ts";
+import type { Collection } from "../dynamo/recovery/gc_rounds.ts";
+import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
+import type { Budget } from "../runtime/budget.ts";
+import type { RingManagerProtocol } from "../messages/ring_protocol.ts";
 import type { CoordinatorCore } from "./coordinator_core.ts";
 import { DeliveryUnderWay } from "./delivery.ts";
 import { LargeWrites } from "./large_writes.ts";
 import { Nodes } from "./nodes.ts";
 import { GetUnderWay } from "./get_request.ts";
 import { type PutTerms, PutUnderWay } from "./put_request.ts";
-import type { GossiperProtocol } from "../gossiper/gossiper_protocol.ts";
-import type { Liveness } from "../gossiper/rumour.ts";
+import type { GossiperProtocol } from "../messages/gossiper_protocol.ts";
+import type { Liveness } from "../dynamo/gossip/rumour.ts";
 import type {
   CoordinatorProtocol,
-  Failure,
-  FailureCode,
   GetOutcome,
   GetRequest,
   OriginProtocol,
   PortProtocol,
   PutOutcome,
   PutRequest,
-} from "./coordinator_protocol.ts";
+} from "../messages/coordinator_protocol.ts";
+import type { Failure, FailureCode } from "../dynamo/quorum/failure.ts";
 
 export interface CoordinatorOptions {
   readonly node: NodeId;

@@ -1,10 +1,10 @@
 /** The pure functions that make the decisions of the coordinator. Tests replace one of them to simulate a bug. */
 
-import { isStale } from "../replica_store/collection_rounds.ts";
-import { ownersOf, partitionOf, preferenceList } from "../ring_manager/ring.ts";
+import { isStale } from "../dynamo/recovery/gc_rounds.ts";
+import { ownersOf, partitionOf, preferenceList } from "../dynamo/ring/ring.ts";
 import { nextCoordinator } from "./creation.ts";
-import { ReadQuorum } from "./read_quorum.ts";
-import { expiry, WriteQuorum } from "./write_quorum.ts";
+import { ReadQuorum } from "../dynamo/quorum/read_quorum.ts";
+import { expiry, WriteQuorum } from "../dynamo/quorum/write_quorum.ts";
 
 export const COORDINATOR_CORE = {
   partitionOf,

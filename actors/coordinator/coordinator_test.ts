@@ -6,18 +6,18 @@
  */
 
 import { objectOf } from "../repair/testing/side.ts";
-import type { ReadAnswer } from "../replica_store/key_requests.ts";
-import type { EncodedObject, NodeId } from "../objects/ids.ts";
-import { createRing, type Ring } from "../ring_manager/ring.ts";
-import { encodeUtf8 } from "../runtime/bytes.ts";
-import { crc32c } from "../runtime/crc32c.ts";
-import { LIMITS } from "../runtime/limits.ts";
-import type { ActorSpec } from "../runtime/mod.ts";
-import { assert, assertEquals } from "../runtime/testing/assert.ts";
+import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
+import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
+import { createRing, type Ring } from "../dynamo/ring/ring.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import type { ActorSpec } from "../runtime/actor.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { oneForOne, stage } from "../runtime/testing/stage.ts";
 import type { Span, Tracer } from "../runtime/tracing.ts";
 import { coordinator, type CoordinatorOptions } from "./coordinator.ts";
-import type { Liveness } from "../gossiper/rumour.ts";
+import type { Liveness } from "../dynamo/gossip/rumour.ts";
 import { COORDINATOR_CORE } from "./coordinator_core.ts";
 import type {
   CoordinatorProtocol,
@@ -25,7 +25,7 @@ import type {
   GetRequest,
   PutOutcome,
   PutRequest,
-} from "./coordinator_protocol.ts";
+} from "../messages/coordinator_protocol.ts";
 
 const IDS = ["a1", "b2", "c3"].map((name) => name.repeat(16));
 const [SELF, B, C] = IDS as [NodeId, NodeId, NodeId];

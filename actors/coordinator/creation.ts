@@ -3,7 +3,7 @@
  * and 4.6).
  */
 
-import type { NodeId } from "../objects/ids.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
 import type { PutUnderWay } from "./put_request.ts";
 import { carryMs, LOST_MS } from "./resend.ts";
 

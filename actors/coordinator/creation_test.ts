@@ -1,4 +1,4 @@
-import { assertEquals } from "../runtime/testing/assert.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { type NewWrite, nextCoordinator } from "./creation.ts";
 
 const IDS = Array.from({ length: 6 }, (_, index) => `0${index}`.repeat(16));

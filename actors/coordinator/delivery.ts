@@ -5,20 +5,13 @@
  * the object as a hint.
  */
 
-import type { HintFate } from "../handoff/handoff_protocol.ts";
-import type { ReplicaWrite, WriteAnswer } from "../replica_store/key_requests.ts";
-import type { NodeId } from "../objects/ids.ts";
+import type { HintFate } from "../messages/handoff_protocol.ts";
+import type { ReplicaWrite } from "../messages/key_requests.ts";
+import type { WriteAnswer } from "../dynamo/quorum/answers.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Nodes } from "./nodes.ts";
 import { Resend } from "./resend.ts";
-
-/** A hint to deliver. The recipients were chosen from the ring with this `epoch`. */
-export interface Delivery extends Omit<ReplicaWrite, "from" | "ticket"> {
-  readonly recipients: readonly NodeId[];
-  /** The node for which the recipients keep the object as a hint. Null if they are replicas and merge the object. */
-  readonly keepFor: NodeId | null;
-  /** The time after which the delivery has failed, on the local monotonic clock. */
-  readonly deadline: number;
-}
+import type { Delivery } from "../messages/coordinator_protocol.ts";
 
 export class DeliveryUnderWay {
   /** Whether the result of this delivery was reported to the `handoff` actor. */

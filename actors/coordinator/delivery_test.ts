@@ -1,7 +1,7 @@
-import type { HintFate } from "../handoff/handoff_protocol.ts";
-import type { WriteAnswer } from "../replica_store/key_requests.ts";
-import type { NodeId } from "../objects/ids.ts";
-import { assertEquals } from "../runtime/testing/assert.ts";
+import type { HintFate } from "../messages/handoff_protocol.ts";
+import type { WriteAnswer } from "../dynamo/quorum/answers.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { DeliveryUnderWay } from "./delivery.ts";
 import type { Nodes } from "./nodes.ts";
 

@@ -3,16 +3,16 @@
  * a little longer for the other replicas, and repairs replicas that are stale (Dynamo, sections 4.5 to 4.7).
  */
 
-import type { ReadAnswer } from "../replica_store/key_requests.ts";
-import type { NodeId } from "../objects/ids.ts";
-import { shownValues } from "../objects/conflicts.ts";
-import { encodeContext } from "../objects/context.ts";
-import { seenIn } from "../objects/object.ts";
-import { isItemKey } from "../objects/stored_key.ts";
+import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import { shownValues } from "../dynamo/object/conflicts.ts";
+import { encodeContext } from "../dynamo/object/context.ts";
+import { seenIn } from "../dynamo/object/object.ts";
+import { isItemKey } from "../dynamo/object/stored_key.ts";
 import type { Coordinator, CoordinatorOptions } from "./coordinator.ts";
 import { KeyRead, type ReadTerms } from "./key_read.ts";
-import type { Place } from "./place.ts";
-import type { GetOutcome, GetRequest } from "./coordinator_protocol.ts";
+import type { Place } from "../dynamo/ring/preference_list.ts";
+import type { GetOutcome, GetRequest } from "../messages/coordinator_protocol.ts";
 
 /** How long a read still waits for slow replicas after the client has its answer, to repair them. */
 const LINGER_MS = 250;

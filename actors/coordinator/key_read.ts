@@ -11,12 +11,13 @@
  * If replicas are away and the read is sloppy, the nodes that may hold hints for these replicas are asked, too.
  */
 
-import type { ReadAnswer, ReplicaRead } from "../replica_store/key_requests.ts";
-import type { NodeId } from "../objects/ids.ts";
+import type { ReplicaRead } from "../messages/key_requests.ts";
+import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
 import type { OpenSpan } from "../runtime/tracing.ts";
 import type { Nodes } from "./nodes.ts";
-import type { Place } from "./place.ts";
-import type { ReadQuorum } from "./read_quorum.ts";
+import type { Place } from "../dynamo/ring/preference_list.ts";
+import type { ReadQuorum } from "../dynamo/quorum/read_quorum.ts";
 import { carryMs, LOST_MS, Resend } from "./resend.ts";
 
 /** The conditions under which a read succeeds. */

@@ -5,11 +5,11 @@
  */
 
 import { objectOf } from "../repair/testing/side.ts";
-import type { ReadAnswer } from "../replica_store/key_requests.ts";
-import { assertEquals } from "../runtime/testing/assert.ts";
+import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { COORDINATOR_CORE } from "./coordinator_core.ts";
 import type { Nodes } from "./nodes.ts";
-import type { Place } from "./place.ts";
+import type { Place } from "../dynamo/ring/preference_list.ts";
 import { KeyRead, type ReadTerms } from "./key_read.ts";
 
 const NOTHING: ReadAnswer = { ok: true, object: null };

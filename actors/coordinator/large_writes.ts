@@ -9,7 +9,7 @@
  * nothing yet. Small writes never wait.
  */
 
-import { LIMITS } from "../runtime/limits.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 
 /** A value of this size or more makes a write large. */
 const LARGE_BYTES = 64 * 1024;

@@ -1,5 +1,5 @@
-import { LIMITS } from "../runtime/limits.ts";
-import { assertEquals } from "../runtime/testing/assert.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { LargeWrites } from "./large_writes.ts";
 
 const HALF = LIMITS.largeWriteBytes / 2;

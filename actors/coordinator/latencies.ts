@@ -5,7 +5,7 @@
  * a mean decays with time: a node that is not asked seems to become faster, and is tried again.
  */
 
-import type { NodeId } from "../objects/ids.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
 
 /** A node's mean latency halves in this time if there is no new measurement, so that slow nodes are tried again. */
 const HALF_LIFE_MS = 10_000;

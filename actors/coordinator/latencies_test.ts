@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { assert, assertEquals } from "../runtime/testing/assert.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { Latencies } from "./latencies.ts";
 
 Deno.test("latencies: nodes without a measurement are chosen first, then the fastest node", () => {

@@ -7,20 +7,20 @@
  * whether it is back. A node is only busy, and not silent, while large messages are flowing to it or from it.
  */
 
-import type { HintStoreProtocol } from "../handoff/handoff_protocol.ts";
-import type { NodeId } from "../objects/ids.ts";
-import type { ReplicaStoreProtocol, VersionRequest } from "../replica_store/store_protocol.ts";
-import type { ReplicaRead, ReplicaWrite } from "../replica_store/key_requests.ts";
-import type { Ring } from "../ring_manager/ring.ts";
-import type { RingManagerProtocol } from "../ring_manager/ring_protocol.ts";
-import type { ActorContext } from "../runtime/mod.ts";
+import type { HintStoreProtocol } from "../messages/handoff_protocol.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import type { ReplicaStoreProtocol, VersionRequest } from "../messages/store_protocol.ts";
+import type { ReplicaRead, ReplicaWrite } from "../messages/key_requests.ts";
+import type { Ring } from "../dynamo/ring/ring.ts";
+import type { RingManagerProtocol } from "../messages/ring_protocol.ts";
+import type { ActorContext } from "../runtime/actor.ts";
 import type { Ref } from "../runtime/messages.ts";
 import type { CoordinatorOptions } from "./coordinator.ts";
 import type { CoordinatorCore } from "./coordinator_core.ts";
 import { Latencies } from "./latencies.ts";
-import { Place } from "./place.ts";
-import type { Liveness } from "../gossiper/rumour.ts";
-import type { CoordinatorProtocol, PutRequest } from "./coordinator_protocol.ts";
+import { Place } from "../dynamo/ring/preference_list.ts";
+import type { Liveness } from "../dynamo/gossip/rumour.ts";
+import type { CoordinatorProtocol, PutRequest } from "../messages/coordinator_protocol.ts";
 import { LOST_MS } from "./resend.ts";
 
 /** An answer is late if it takes this many times as long as usual. */

@@ -1,10 +1,10 @@
-import { createRing } from "../ring_manager/ring.ts";
-import type { ActorContext } from "../runtime/mod.ts";
-import { assertEquals } from "../runtime/testing/assert.ts";
+import { createRing } from "../dynamo/ring/ring.ts";
+import type { ActorContext } from "../runtime/actor.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
 import type { CoordinatorOptions } from "./coordinator.ts";
 import { COORDINATOR_CORE } from "./coordinator_core.ts";
 import { Nodes } from "./nodes.ts";
-import type { CoordinatorProtocol } from "./coordinator_protocol.ts";
+import type { CoordinatorProtocol } from "../messages/coordinator_protocol.ts";
 
 /** The first of three members, whose clock stands at 0. */
 function firstOfThree() {

@@ -3,9 +3,9 @@
  *
  *  - `creating`: one node merges the write into its own copy of the object, and so creates the version. This is the
  *    local node if it owns the key, otherwise the owner that has been answering fastest. If that node does not answer
- *    or cannot create the version, the next owner is tried, by the rules of `attempts.ts`. If no owner can be reached,
- *    the first healthy stand-in creates the version in its hint store. Strict writes do not use stand-ins, and neither
- *    do writes to a partition that moves.
+ *    or cannot create the version, the next owner is tried, by the rules of `actors/dynamo/quorum/attempts.ts`. If no
+ *    owner can be reached, the first healthy stand-in creates the version in its hint store. Strict writes do not use
+ *    stand-ins, and neither do writes to a partition that moves.
  *  - `replicating`: the merged object goes to all replicas, and W of them must acknowledge it.
  *
  * Before the version is created, some writes go through other phases:
@@ -22,29 +22,23 @@
  * version of such a write, no other node is asked, and the write fails with `timeout`.
  */
 
-import { decodeObject, encodeObject } from "../objects/codec.ts";
-import type { ConflictPolicy } from "../objects/conflicts.ts";
-import { decodeSeen, encodeContext } from "../objects/context.ts";
-import type { NodeId } from "../objects/ids.ts";
-import { seenIn, valueOf } from "../objects/object.ts";
-import { ageOf, counted } from "../objects/tally.ts";
-import { covers, descends } from "../objects/version_vector.ts";
-import type { VersionAnswer, VersionRequest } from "../replica_store/store_protocol.ts";
-import type { ReadAnswer, WriteAnswer } from "../replica_store/key_requests.ts";
-import { Attempts, CLIENT_STEP, NODE_STEP } from "./attempts.ts";
+import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
+import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
+import { decodeSeen, encodeContext } from "../dynamo/object/context.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import { seenIn, valueOf } from "../dynamo/object/object.ts";
+import { ageOf, counted } from "../dynamo/object/tally.ts";
+import { covers, descends } from "../dynamo/object/version_vector.ts";
+import type { VersionAnswer, VersionRequest } from "../messages/store_protocol.ts";
+import type { ReadAnswer, WriteAnswer } from "../dynamo/quorum/answers.ts";
+import { Attempts, CLIENT_STEP, NODE_STEP } from "../dynamo/quorum/attempts.ts";
 import type { Coordinator } from "./coordinator.ts";
 import { Creation, isCutOff, leaseMs } from "./creation.ts";
 import { KeyRead, type ReadTerms } from "./key_read.ts";
 import type { Nodes } from "./nodes.ts";
-import type { Place } from "./place.ts";
-import type {
-  Failure,
-  FailureCode,
-  GetSuccess,
-  PutOutcome,
-  PutRequest,
-  PutSuccess,
-} from "./coordinator_protocol.ts";
+import type { Place } from "../dynamo/ring/preference_list.ts";
+import type { GetSuccess, PutOutcome, PutRequest, PutSuccess } from "../messages/coordinator_protocol.ts";
+import type { Failure, FailureCode } from "../dynamo/quorum/failure.ts";
 import { Replication } from "./replication.ts";
 import { carryMs, LOST_MS } from "./resend.ts";
 

@@ -7,14 +7,15 @@
  * never counts them.
  */
 
-import type { NodeId } from "../objects/ids.ts";
-import type { ReplicaWrite, WriteAnswer } from "../replica_store/key_requests.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import type { ReplicaWrite } from "../messages/key_requests.ts";
+import type { WriteAnswer } from "../dynamo/quorum/answers.ts";
 import type { OpenSpan } from "../runtime/tracing.ts";
 import type { ReadTerms } from "./key_read.ts";
 import type { Nodes } from "./nodes.ts";
-import type { Place } from "./place.ts";
+import type { Place } from "../dynamo/ring/preference_list.ts";
 import { carryMs, LOST_MS, Resend } from "./resend.ts";
-import type { WriteFailure, WriteQuorum } from "./write_quorum.ts";
+import type { WriteFailure, WriteQuorum } from "../dynamo/quorum/write_quorum.ts";
 
 /** The object to replicate. `ticket` is a request id, which the replicas repeat in their answers. */
 export type Version = Pick<ReplicaWrite, "key" | "object" | "stamp" | "ticket">;

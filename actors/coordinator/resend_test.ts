@@ -1,4 +1,4 @@
-import { assertEquals } from "../runtime/testing/assert.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { Resend } from "./resend.ts";
 
 Deno.test("resend: a request is repeated after 250 ms, and each further delay is twice as long", () => {

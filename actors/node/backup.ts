@@ -12,12 +12,12 @@
  */
 
 import { isAbsolute, relative, resolve } from "node:path";
-import type { BackupOutcome } from "../operator/backups.ts";
-import { type Disk, DiskError, type Environment, type Lock } from "../runtime/environment.ts";
-import { namesIn } from "../runtime/tree_disk.ts";
-import { EngineError, type EngineStats } from "../../storage/engine.ts";
-import { storeDirectory } from "../../storage/engines.ts";
-import { makeDurableDirectory } from "../../storage/files.ts";
+import type { BackupOutcome } from "../messages/operator_protocol.ts";
+import { type Disk, DiskError, type Environment, type Lock } from "../../storage/env/environment.ts";
+import { namesIn } from "../../storage/env/tree_disk.ts";
+import { EngineError, type EngineStats } from "../../storage/engine/engine.ts";
+import { storeDirectory } from "../../storage/engine/engines.ts";
+import { makeDurableDirectory } from "../../storage/engine/files.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import { type BackupManifest, type NewManifest, writeManifest } from "./backup_manifest.ts";
 import { claimEmpty, copyFiles, filesBelow, isEmpty, type OnProgress, removeTree } from "./directories.ts";

@@ -3,13 +3,23 @@
  * backup, so that a missing or truncated file is noticed. It is written last, so a backup without it is not complete.
  */
 
-import { decodeUtf8, encodeUtf8 } from "../runtime/bytes.ts";
-import type { Disk } from "../runtime/environment.ts";
-import { hexId, integer, list, oneOf, optional, record, shape, type Shaped, text } from "../runtime/shape.ts";
+import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
+import type { Disk } from "../../storage/env/environment.ts";
+import {
+  hexId,
+  integer,
+  list,
+  oneOf,
+  optional,
+  record,
+  shape,
+  type Shaped,
+  text,
+} from "../../storage/util/shape.ts";
 import { errorMessage } from "../runtime/supervisor.ts";
-import type { Damage } from "../../storage/engine.ts";
-import { ENGINES } from "../../storage/engines.ts";
-import { writeAll } from "../../storage/files.ts";
+import type { Damage } from "../../storage/engine/engine.ts";
+import { ENGINES } from "../../storage/engine/engines.ts";
+import { writeAll } from "../../storage/engine/files.ts";
 import { filesBelow, writeFile } from "./directories.ts";
 
 export const MANIFEST = "backup.json";

@@ -1,16 +1,16 @@
 import { COORDINATOR_CORE } from "../coordinator/coordinator_core.ts";
-import { GOSSIPER_CORE } from "../gossiper/gossiper.ts";
-import { HANDOFF_CORE } from "../handoff/handoff.ts";
-import { HINT_STORE_CORE } from "../handoff/hint_store.ts";
-import { LISTING_CORE } from "../listing/listing_core.ts";
+import { GOSSIPER_CORE } from "../membership/gossiper.ts";
+import { HANDOFF_CORE } from "../repair/handoff.ts";
+import { HINT_STORE_CORE } from "../replica_store/hint_store.ts";
+import { LISTING_CORE } from "../coordinator/listing_core.ts";
 import { NODE_MEMORY_CORE } from "./stores.ts";
 import { ANTI_ENTROPY_CORE } from "../repair/anti_entropy.ts";
-import { COLLECTOR_CORE } from "../repair/collection_core.ts";
+import { COLLECTOR_CORE } from "../messages/collection_core.ts";
 import { EXPIRER_CORE } from "../repair/expirer.ts";
-import { MOVER_CORE } from "../repair/mover.ts";
+import { MOVER_CORE } from "../membership/rebalancer.ts";
 import { REFILLER_CORE } from "../repair/refiller.ts";
 import { REPLICA_STORE_CORE } from "../replica_store/options.ts";
-import { RING_MANAGER_CORE } from "../ring_manager/ring_manager.ts";
+import { RING_MANAGER_CORE } from "../membership/ring_manager.ts";
 
 /** Pure functions that make a node's decisions. A test can replace one with a faulty version to simulate a bug. */
 export const NODE_CORES = {

@@ -1,16 +1,16 @@
 import { createHash } from "node:crypto";
-import { type Acceptor, acceptorOf } from "../ring_manager/commit.ts";
-import type { OperatorOptions } from "../operator/options.ts";
-import { decodeAcceptor, encodeAcceptor } from "../ring_manager/commit_codec.ts";
-import { applyUpdates, checkMember, createRing, type Ring } from "../ring_manager/ring.ts";
-import { putId } from "../objects/layout.ts";
-import { NO_ROUNDS, type Rounds } from "../replica_store/collection_rounds.ts";
-import { decodeUtf8, encodeUtf8, putU64, toHex, u64At } from "../runtime/bytes.ts";
-import type { Environment } from "../runtime/environment.ts";
+import { type Acceptor, acceptorOf } from "../dynamo/ring/paxos.ts";
+import type { OperatorOptions } from "../admin/options.ts";
+import { decodeAcceptor, encodeAcceptor } from "../dynamo/ring/paxos_codec.ts";
+import { applyUpdates, checkMember, createRing, type Ring } from "../dynamo/ring/ring.ts";
+import { putId } from "../dynamo/object/layout.ts";
+import { NO_ROUNDS, type Rounds } from "../dynamo/recovery/gc_rounds.ts";
+import { decodeUtf8, encodeUtf8, putU64, toHex, u64At } from "../../storage/util/bytes.ts";
+import type { Environment } from "../../storage/env/environment.ts";
 import { type Fact, type NodeJournal, openNodeJournal } from "./node_journal.ts";
 import { forgetStarts } from "./starts.ts";
 import type { Settings } from "./options.ts";
-import { inNewCluster, NO_TRUST } from "./trust.ts";
+import { inNewCluster, NO_TRUST } from "../dynamo/recovery/trust.ts";
 import { savedTrust, trustRecord } from "./trust_record.ts";
 
 const VOTE = "vote";
@@ -42,7 +42,10 @@ export function openJournal(
   });
 }
 
-/** Records in a backup's journal that a node restored from the backup may lack data; see `trust.ts`. */
+/**
+ * Records in a backup's journal that a node restored from the backup may lack data; see
+ * `actors/dynamo/recovery/trust.ts`.
+ */
 export async function markAsBackup(path: string, environment: JournalEnvironment): Promise<void> {
   await using journal = await openJournal({ path }, environment);
   const wasComplete = savedTrust(journal).missing === "nothing";

@@ -1,9 +1,15 @@
 /** Lists, copies and removes directories with everything in them. */
 
-import { type Disk, DiskError, type DiskFile, type Environment, type Lock } from "../runtime/environment.ts";
-import { sleep } from "../runtime/periodic.ts";
-import { namesIn, parentOf } from "../runtime/tree_disk.ts";
-import { makeDurableDirectory, writeAll } from "../../storage/files.ts";
+import {
+  type Disk,
+  DiskError,
+  type DiskFile,
+  type Environment,
+  type Lock,
+} from "../../storage/env/environment.ts";
+import { sleep } from "../../storage/env/sleep.ts";
+import { namesIn, parentOf, sizeOf } from "../../storage/env/tree_disk.ts";
+import { makeDurableDirectory, writeAll } from "../../storage/engine/files.ts";
 
 export type OnProgress = (fraction: number) => void;
 
@@ -74,11 +80,6 @@ export function filesBelow(disk: Disk, directory: string): FileBelow[] {
       return name === LOCK ? [] : [{ path, sizeBytes: sizeOf(disk, `${directory}/${path}`) }];
     });
   return walk("");
-}
-
-export function sizeOf(disk: Disk, path: string): number {
-  using file = disk.open(path);
-  return file.size();
 }
 
 export function removeTree(disk: Disk, directory: string): void {

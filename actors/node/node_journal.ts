@@ -15,15 +15,23 @@
  * {@link NodeJournalOptions.doubts}, which tell the node not to trust its votes and data.
  */
 
-import { array, bytesOf, hex, u64 } from "../runtime/binary.ts";
-import { readWhole } from "../runtime/byte_reader.ts";
-import { concatBytes, decodeUtf8, encodeUtf8, equalBytes, putU32, toHex, u32At } from "../runtime/bytes.ts";
-import { type Damage, EngineError } from "../../storage/engine.ts";
-import { asEngineError } from "../../storage/files.ts";
+import { array, bytesOf, hex, u64 } from "../../storage/util/binary.ts";
+import { readWhole } from "../../storage/util/byte_reader.ts";
+import {
+  concatBytes,
+  decodeUtf8,
+  encodeUtf8,
+  equalBytes,
+  putU32,
+  toHex,
+  u32At,
+} from "../../storage/util/bytes.ts";
+import { type Damage, EngineError } from "../../storage/engine/engine.ts";
+import { asEngineError } from "../../storage/engine/files.ts";
 import { recordBytes } from "../../storage/journal/format.ts";
 import { type Journal, openJournal } from "../../storage/journal/journal.ts";
 import type { JournalOptions, JournalRecord } from "../../storage/journal/options.ts";
-import type { ProcessStart } from "../gossiper/facts.ts";
+import type { ProcessStart } from "../dynamo/gossip/facts.ts";
 
 const FACT_RECORD = 1;
 const IDENTITY = "identity";

@@ -1,6 +1,6 @@
-import { LIMITS } from "../runtime/limits.ts";
-import { assert, assertEquals, assertNotEquals, assertRejects } from "../runtime/testing/assert.ts";
-import { EngineError } from "../../storage/engine.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { assert, assertEquals, assertNotEquals, assertRejects } from "../../storage/util/testing/assert.ts";
+import { EngineError } from "../../storage/engine/engine.ts";
 import { openJournal } from "../../storage/journal/journal.ts";
 import { type Fact, type NodeJournal, type NodeJournalOptions, openNodeJournal } from "./node_journal.ts";
 import { formatExample } from "../../storage/testing/format_example.ts";

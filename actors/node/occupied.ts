@@ -5,7 +5,7 @@
  */
 
 import { dirname, normalize } from "node:path";
-import { type Disk, DiskError } from "../runtime/environment.ts";
+import { type Disk, DiskError } from "../../storage/env/environment.ts";
 import { MANIFEST } from "./backup_manifest.ts";
 import { journalDirectory } from "./data_directory.ts";
 import { contentsOf } from "./directories.ts";

@@ -1,9 +1,9 @@
-import type { ConflictPolicy } from "../objects/conflicts.ts";
-import { isGuessable } from "../runtime/guessable.ts";
-import { LIMITS } from "../runtime/limits.ts";
-import type { SyncPolicy } from "../../storage/engine.ts";
-import { DEFAULT_ENGINE, type EngineName } from "../../storage/engines.ts";
-import { isLoopback, isWildcard, parseAddress } from "../runtime/address.ts";
+import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
+import { isGuessable } from "../../storage/util/guessable.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import type { SyncPolicy } from "../../storage/engine/engine.ts";
+import { DEFAULT_ENGINE, type EngineName } from "../../storage/engine/engines.ts";
+import { isLoopback, isWildcard, parseAddress } from "../../storage/env/address.ts";
 import { validateOptions } from "./options_shape.ts";
 
 /** The options of a node. Each of them has a default; see `cli/README.md`. */

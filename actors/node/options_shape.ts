@@ -1,8 +1,8 @@
 /** Validates the options of a node. A program in JavaScript, or one that reads them from a file, can pass anything. */
 
-import { ENGINES } from "../../storage/engines.ts";
-import { CONFLICT_POLICIES } from "../objects/conflicts.ts";
-import { LIMITS } from "../runtime/limits.ts";
+import { ENGINES } from "../../storage/engine/engines.ts";
+import { CONFLICT_POLICIES } from "../dynamo/object/conflicts.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import {
   exact,
   flag,
@@ -13,7 +13,7 @@ import {
   real,
   type Shape,
   ShapeError,
-} from "../runtime/shape.ts";
+} from "../../storage/util/shape.ts";
 import type { NodeOptions } from "./options.ts";
 
 /** A shape for each option of `T`. So the compiler reports an option that is missing here. */

@@ -1,4 +1,4 @@
-import { assertThrows } from "../runtime/testing/assert.ts";
+import { assertThrows } from "../../storage/util/testing/assert.ts";
 import { type NodeOptions, settingsOf } from "./options.ts";
 
 Deno.test("a node refuses an option that is unknown, misplaced or of the wrong kind, and names it", () => {

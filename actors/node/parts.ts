@@ -1,30 +1,30 @@
 /** Connects the actors of a node with each other and with its journal. */
 
-import { Access } from "../access/access.ts";
-import type { GossiperProtocol } from "../gossiper/gossiper_protocol.ts";
+import { Access } from "../admin/access.ts";
+import type { GossiperProtocol } from "../messages/gossiper_protocol.ts";
 import { backUp, type BackupSource } from "./backup.ts";
 import { askedOf, loadRounds, loadVote, roundsFact, saveVote } from "./data_directory.ts";
-import type { ProcessStart } from "../gossiper/facts.ts";
+import type { ProcessStart } from "../dynamo/gossip/facts.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import { expiryBudget } from "./reclaimer.ts";
-import type { Reserve } from "./reserve.ts";
+import type { Reserve } from "../../storage/env/reserve.ts";
 import type { Settings } from "./options.ts";
 import { openHintStore, openStore } from "./stores.ts";
 import type { NodeParts } from "./tree.ts";
-import type { NodeStatus } from "../operator/operator_protocol.ts";
-import { Budget } from "../repair/budget.ts";
-import { Collection, NO_ROUNDS } from "../replica_store/collection_rounds.ts";
-import type { ReplicaStoreProtocol } from "../replica_store/store_protocol.ts";
-import type { Environment } from "../runtime/environment.ts";
-import { ActorSystem } from "../runtime/mod.ts";
-import { processFigures } from "../runtime/real/process.ts";
+import type { NodeStatus } from "../messages/operator_protocol.ts";
+import { Budget } from "../runtime/budget.ts";
+import { Collection, NO_ROUNDS } from "../dynamo/recovery/gc_rounds.ts";
+import type { ReplicaStoreProtocol } from "../messages/store_protocol.ts";
+import type { Environment } from "../../storage/env/environment.ts";
+import { ActorSystem } from "../runtime/system.ts";
+import { processFigures } from "../../storage/env/real/process.ts";
 import type { NODE_CORES } from "./cores.ts";
 import { depart, end, type NodeState, REMOVED } from "./state.ts";
-import type { OperatorOptions } from "../operator/options.ts";
-import { ownFlags } from "../operator/server_command.ts";
-import * as passwords from "../runtime/real/passwords.ts";
+import type { OperatorOptions } from "../admin/options.ts";
+import { ownFlags } from "../admin/server_command.ts";
+import * as passwords from "../../storage/env/real/passwords.ts";
 import { Tracer } from "../runtime/tracing.ts";
-import { EngineError } from "../../storage/engine.ts";
+import { EngineError } from "../../storage/engine/engine.ts";
 
 /** The version of this release, as in deno.json. */
 export const VERSION = "0.1.0";
@@ -51,7 +51,7 @@ export interface Materials {
   readonly system: ActorSystem;
 }
 
-/** The parts of a node that use the network. `net/socket_actors.ts` provides them. */
+/** The parts of a node that use the network. `net/server/socket_actors.ts` provides them. */
 export interface Outside
   extends Pick<NodeParts, "peers" | "listeners">, Pick<OperatorOptions, "dashboard" | "others"> {
   /** Called with the duration of each client request, for the metrics. */

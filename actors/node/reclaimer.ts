@@ -6,10 +6,10 @@
  * are worth rewriting. While the node refuses writes for lack of space, nearly any dead data is.
  */
 
-import type { Engine, Pace, ReclaimOptions } from "../../storage/engine.ts";
-import type { Budget } from "../repair/budget.ts";
-import type { Clock, Environment, Timer } from "../runtime/environment.ts";
-import type { Reserve } from "./reserve.ts";
+import type { Engine, Pace, ReclaimOptions } from "../../storage/engine/engine.ts";
+import type { Budget } from "../runtime/budget.ts";
+import type { Clock, Environment, Timer } from "../../storage/env/environment.ts";
+import type { Reserve } from "../../storage/env/reserve.ts";
 
 /** How often the reclaimer checks whether it has work. */
 const LOOK_MS = 1_000;

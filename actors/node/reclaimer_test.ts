@@ -1,11 +1,11 @@
 /** Tests of the timer that frees dead space. */
 
-import type { Engine } from "../../storage/engine.ts";
-import { sleep } from "../runtime/periodic.ts";
-import { assertEquals } from "../runtime/testing/assert.ts";
+import type { Engine } from "../../storage/engine/engine.ts";
+import { sleep } from "../../storage/env/sleep.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { Simulation } from "../simulated/simulation.ts";
 import { Reclaimer } from "./reclaimer.ts";
-import { Reserve } from "./reserve.ts";
+import { Reserve } from "../../storage/env/reserve.ts";
 
 const HOUR_MS = 3_600_000;
 

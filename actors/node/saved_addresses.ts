@@ -3,14 +3,14 @@
  * node from starting on a copy of a running node's data directory.
  */
 
-import type { Announcement } from "../gossiper/addresses.ts";
-import type { NodeId } from "../objects/ids.ts";
-import type { Ring } from "../ring_manager/ring.ts";
-import { bytesOf, sentence, struct, u32 } from "../runtime/binary.ts";
-import { readWhole } from "../runtime/byte_reader.ts";
+import type { Announcement } from "../dynamo/gossip/addresses.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import type { Ring } from "../dynamo/ring/ring.ts";
+import { bytesOf, sentence, struct, u32 } from "../../storage/util/binary.ts";
+import { readWhole } from "../../storage/util/byte_reader.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import type { Settings } from "./options.ts";
-import type { Facts } from "../gossiper/facts.ts";
+import type { Facts } from "../dynamo/gossip/facts.ts";
 
 const savedAddress = struct({ startNumber: u32, address: sentence });
 

@@ -17,11 +17,11 @@
  * data is missing, and may vote twice, until it reaches a member that knows the missing start.
  */
 
-import type { NodeId } from "../objects/ids.ts";
-import { array, bytesOf } from "../runtime/binary.ts";
-import { readWhole } from "../runtime/byte_reader.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import { array, bytesOf } from "../../storage/util/binary.ts";
+import { readWhole } from "../../storage/util/byte_reader.ts";
 import type { NodeJournal } from "./node_journal.ts";
-import { type Introduction, type ProcessStart, processStart } from "../gossiper/facts.ts";
+import { type Introduction, type ProcessStart, processStart } from "../dynamo/gossip/facts.ts";
 
 const savedStarts = array(null, processStart);
 /** The maximum number of process starts remembered per node. Further starts that gossip reports are ignored. */

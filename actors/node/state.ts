@@ -1,26 +1,26 @@
-import { Addresses, type Announcement } from "../gossiper/addresses.ts";
-import { ClusterClock } from "../gossiper/cluster_clock.ts";
-import type { RuntimeFigures } from "../operator/options.ts";
-import type { NodeStatus } from "../operator/operator_protocol.ts";
-import type { NodeId } from "../objects/ids.ts";
-import type { CurrentRing } from "../ring_manager/ring_protocol.ts";
-import { HASH_NAME, type Member, type Ring } from "../ring_manager/ring.ts";
-import type { Environment } from "../runtime/environment.ts";
-import { LIMITS } from "../runtime/limits.ts";
-import type { ActorSystem } from "../runtime/mod.ts";
+import { Addresses, type Announcement } from "../dynamo/gossip/addresses.ts";
+import { ClusterClock } from "../dynamo/gossip/cluster_clock.ts";
+import type { RuntimeFigures } from "../admin/options.ts";
+import type { NodeStatus } from "../messages/operator_protocol.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import type { CurrentRing } from "../messages/ring_protocol.ts";
+import { HASH_NAME, type Member, type Ring } from "../dynamo/ring/ring.ts";
+import type { Environment } from "../../storage/env/environment.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import type { ActorSystem } from "../runtime/system.ts";
 import type { Transport } from "../runtime/messages.ts";
 import type { NodeJournal } from "./node_journal.ts";
-import { sleep } from "../runtime/periodic.ts";
-import { holdsNothing } from "../repair/mover.ts";
-import type { PortProtocol } from "../coordinator/coordinator_protocol.ts";
-import { parseAddress } from "../runtime/address.ts";
+import { sleep } from "../../storage/env/sleep.ts";
+import { holdsNothing } from "../membership/rebalancer.ts";
+import type { PortProtocol } from "../messages/coordinator_protocol.ts";
+import { parseAddress } from "../../storage/env/address.ts";
 import { loadAddress, saveAddress } from "./saved_addresses.ts";
-import type { About, Facts, NodeFacts } from "../gossiper/facts.ts";
-import type { Version } from "../runtime/protocol_version.ts";
+import type { About, Facts, NodeFacts } from "../dynamo/gossip/facts.ts";
+import type { Version } from "../../storage/util/protocol_version.ts";
 import { Starts } from "./starts.ts";
 import { loadRounds } from "./data_directory.ts";
-import { atStart, type PlaceInRing } from "./trust.ts";
-import { TrustKeeper } from "./trust_keeper.ts";
+import { atStart, type PlaceInRing } from "../dynamo/recovery/trust.ts";
+import { JournalTrustKeeper } from "./trust_keeper.ts";
 import { savedTrust } from "./trust_record.ts";
 import type { Settings } from "./options.ts";
 
@@ -31,7 +31,10 @@ import type { Settings } from "./options.ts";
 const DUPLICATE_MS = 3 * LIMITS.pingMs;
 /** A new process waits at most this long for the other members before it is ready. Gossip then knows who is down. */
 const STARTING_MS = 15_000;
-/** The status text that the node shows while its data directory may be an older copy; see `actors/node/trust.ts`. */
+/**
+ * The status text that the node shows while its data directory may be an older copy; see
+ * `actors/dynamo/recovery/trust.ts`.
+ */
 const MOVED = "moved: reads do not count this node until it has connected to every member";
 
 /** The identity and the state of a node: what it read from its journal at the start, and what has changed since. */
@@ -58,7 +61,7 @@ export class NodeState {
   ports: readonly string[] = ["listener"];
   /** Why the node does not serve normally, for example `draining`; null if it does. */
   condition: string | null = null;
-  readonly trust: TrustKeeper;
+  readonly trust: JournalTrustKeeper;
   /** Boot ids of this node's earlier runs that were missing from its restored journal, and are being saved now. */
   readonly learning = new Set<string>();
   /** The members that refuse this node, because they do not reach it at its new address. */
@@ -137,7 +140,7 @@ export class NodeState {
       isCopy: journal.isCopy,
       hasRounds: loadRounds(journal, ring) !== null,
     };
-    this.trust = new TrustKeeper(atStart(savedTrust(journal), found), journal);
+    this.trust = new JournalTrustKeeper(atStart(savedTrust(journal), found), journal);
   }
 
   /** Returns the other members of the current ring, and whether this node is joining. */

@@ -1,20 +1,20 @@
 /** Opens the two stores of a node: one for its own data, and one for hints, the writes that it keeps for others. */
 
-import { encodeUtf8, equalBytes, fromHex } from "../runtime/bytes.ts";
-import type { Environment } from "../runtime/environment.ts";
-import { LIMITS } from "../runtime/limits.ts";
-import { murmur3 } from "../runtime/murmur3.ts";
-import type { NodeId } from "../objects/ids.ts";
-import type { Engine } from "../../storage/engine.ts";
-import { type EngineName, ENGINES, storeDirectory } from "../../storage/engines.ts";
+import { encodeUtf8, equalBytes, fromHex } from "../../storage/util/bytes.ts";
+import type { Environment } from "../../storage/env/environment.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { murmur3 } from "../../storage/util/murmur3.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import type { Engine } from "../../storage/engine/engine.ts";
+import { type EngineName, ENGINES, storeDirectory } from "../../storage/engine/engines.ts";
 import { DEFAULTS } from "../../storage/lsm/options.ts";
 import { lookInto, openEngine, type OpenEngineOptions } from "../../storage/open.ts";
 import { hintsDirectory, journalDirectory } from "./data_directory.ts";
 import type { Fact, NodeJournal } from "./node_journal.ts";
 import { Reclaimer, storePace } from "./reclaimer.ts";
-import { reserveDisk } from "./reserve.ts";
+import { reserveDisk } from "../../storage/env/reserve.ts";
 import type { Materials } from "./parts.ts";
-import { mayHaveLost, trustInStore } from "./trust.ts";
+import { mayHaveLost, trustInStore } from "../dynamo/recovery/trust.ts";
 
 /** The journal saves the ids of the replica store and the hint store under these names, to detect a replaced store. */
 const STORE = "store";

@@ -6,24 +6,25 @@
  * must never decrease. After too many restarts, the process ends.
  */
 
-import type { AnyActorSpec, SupervisorSpec } from "../runtime/mod.ts";
-import { type Access, access } from "../access/access.ts";
+import type { AnyActorSpec } from "../runtime/actor.ts";
+import { type Access, access } from "../admin/access.ts";
 import { coordinator, type CoordinatorOptions } from "../coordinator/coordinator.ts";
-import { gossiper, type GossiperOptions } from "../gossiper/gossiper.ts";
-import { handoff, type HandoffOptions } from "../handoff/handoff.ts";
-import { hintStore, type HintStoreOptions } from "../handoff/hint_store.ts";
-import { keyLister, type KeyListerOptions } from "../listing/key_lister.ts";
-import { lead, type LeadOptions } from "../lead/lead.ts";
-import { operator } from "../operator/operator.ts";
-import type { OperatorOptions } from "../operator/options.ts";
+import { gossiper, type GossiperOptions } from "../membership/gossiper.ts";
+import { handoff, type HandoffOptions } from "../repair/handoff.ts";
+import { hintStore, type HintStoreOptions } from "../replica_store/hint_store.ts";
+import { keyLister, type KeyListerOptions } from "../coordinator/key_lister.ts";
+import { lead, type LeadOptions } from "../coordinator/lead.ts";
+import { operator } from "../admin/operator.ts";
+import type { OperatorOptions } from "../admin/options.ts";
 import { collector, type CollectorOptions } from "../repair/collector.ts";
 import { expirer, type ExpirerOptions } from "../repair/expirer.ts";
 import { antiEntropy, type AntiEntropyOptions } from "../repair/anti_entropy.ts";
 import { refiller, type RefillerOptions } from "../repair/refiller.ts";
-import { mover, type MoverOptions } from "../repair/mover.ts";
+import { mover, type MoverOptions } from "../membership/rebalancer.ts";
 import type { ReplicaStoreOptions } from "../replica_store/options.ts";
 import { replicaStore } from "../replica_store/replica_store.ts";
-import { ringManager, type RingManagerOptions } from "../ring_manager/ring_manager.ts";
+import { ringManager, type RingManagerOptions } from "../membership/ring_manager.ts";
+import type { SupervisorSpec } from "../runtime/supervisor.ts";
 
 /** The process ends if actors restart more than `restarts` times within `withinMs`. */
 export const INTENSITY = { restarts: 10, withinMs: 30_000 } as const;
@@ -70,7 +71,7 @@ export function nodeTree(parts: NodeParts): SupervisorSpec {
       keyLister(parts.keyLister), // lists the keys of the whole cluster
       lead(parts.lead), // makes changes that depend on the present value of a key
       operator(parts.operator), // status, explain, membership changes
-      ...parts.listeners, // accept clients: net/native/listener.ts, net/http/http_actor.ts, net/resp/redis_port.ts
+      ...parts.listeners, // accept clients: net/native/listener.ts, net/http/http_actor.ts, net/redis/redis_port.ts
     ],
   };
 }

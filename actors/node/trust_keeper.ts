@@ -1,13 +1,21 @@
 /**
  * Keeps track of whether a node's data directory may lack writes, hold deleted values or have lost votes (`Trust`).
- * Saves each change in the node's journal. All decisions are in `trust.ts`.
+ * Saves each change in the node's journal. All decisions are in `actors/dynamo/recovery/trust.ts`.
  */
 
 import type { Fact, NodeJournal } from "./node_journal.ts";
-import { after, type Evidence, isChecked, type Trust, type TrustEvent, trustOf } from "./trust.ts";
+import {
+  after,
+  type Evidence,
+  isChecked,
+  type Trust,
+  type TrustEvent,
+  type TrustKeeper,
+  trustOf,
+} from "../dynamo/recovery/trust.ts";
 import { trustRecord } from "./trust_record.ts";
 
-export class TrustKeeper {
+export class JournalTrustKeeper implements TrustKeeper {
   /** Says how far the node may rely on its data directory. An event updates this value before the save ends. */
   now: Trust;
   /**

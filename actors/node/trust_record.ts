@@ -1,9 +1,9 @@
 /** Encodes the journal record that says which kinds of state a node may have lost. See `storage/FORMAT.md`. */
 
-import { array, bytesOf, u16 } from "../runtime/binary.ts";
-import { readWhole } from "../runtime/byte_reader.ts";
+import { array, bytesOf, u16 } from "../../storage/util/binary.ts";
+import { readWhole } from "../../storage/util/byte_reader.ts";
 import type { Fact, NodeJournal } from "./node_journal.ts";
-import type { SavedTrust } from "./trust.ts";
+import type { SavedTrust } from "../dynamo/recovery/trust.ts";
 
 /** The names of the record's fields. They are on disk, so they never change. */
 const VOTES = "abstains";

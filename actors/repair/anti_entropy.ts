@@ -13,40 +13,16 @@
  * after one of them was away.
  */
 
-import type { NodeId } from "../objects/ids.ts";
-import { TREE_ITEMS } from "../replica_store/tree_protocol.ts";
-import { ownersOf, type Ring } from "../ring_manager/ring.ts";
-import { equalBytes } from "../runtime/bytes.ts";
-import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import { TREE_ITEMS } from "../messages/tree_protocol.ts";
+import { ownersOf, type Ring } from "../dynamo/ring/ring.ts";
+import { equalBytes } from "../../storage/util/bytes.ts";
+import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
 import { periodic } from "../runtime/periodic.ts";
-import type { Budget } from "./budget.ts";
-import { DIGEST_BYTES } from "./digest.ts";
+import type { Budget } from "../runtime/budget.ts";
+import { DIGEST_BYTES } from "../dynamo/merkle/digest.ts";
 import { between, exchange, isEqual, rootsOf } from "./exchange.ts";
-
-/** The part of the node's status report about anti-entropy. The counters are 0 when the actor starts. */
-export type RepairStatus = {
-  readonly partitions: number;
-  /** The number of partitions not yet compared successfully with all other owners since the actor started. */
-  readonly unknown: number;
-  /**
-   * The longest time since any partition was last compared with all its other owners; null if none was compared yet.
-   */
-  readonly oldestWholeMs: number | null;
-  /** How often differences between two owners were repaired. Comparisons without a difference do not count. */
-  readonly exchanges: number;
-  /** Failed comparisons and exchanges: an owner did not answer, the ring changed, or something was damaged. */
-  readonly failures: number;
-  /** The number of keys that anti-entropy has updated on at least one of the two compared owners. */
-  readonly keysRepaired: number;
-  readonly bytesExchanged: number;
-};
-
-/** A partition that this node shares with other owners. */
-export type PartitionHealth = {
-  readonly partition: number;
-  /** The time since the partition was last compared successfully with all other owners; null: not yet. */
-  readonly wholeMs: number | null;
-};
+import type { PartitionHealth, RepairStatus } from "../messages/repair_protocol.ts";
 
 export type AntiEntropyProtocol = {
   /** Compare all shared partitions with their other owners. Sent by the actor's own timer. */

@@ -1,10 +1,10 @@
-import { createRing, type Ring } from "../ring_manager/ring.ts";
-import type { NodeId } from "../objects/ids.ts";
-import { type Digests, NO_DIGESTS, TREE_ITEMS } from "../replica_store/tree_protocol.ts";
-import type { ActorSpec } from "../runtime/mod.ts";
-import { assertEquals } from "../runtime/testing/assert.ts";
+import { createRing, type Ring } from "../dynamo/ring/ring.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import { type Digests, NO_DIGESTS, TREE_ITEMS } from "../messages/tree_protocol.ts";
+import type { ActorSpec } from "../runtime/actor.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { oneForOne, playOthers, stage } from "../runtime/testing/stage.ts";
-import { DIGEST_BYTES } from "./digest.ts";
+import { DIGEST_BYTES } from "../dynamo/merkle/digest.ts";
 import { ANTI_ENTROPY_CORE, antiEntropy, type AntiEntropyProtocol } from "./anti_entropy.ts";
 
 const members = [0, 1, 2].map((index) => ({

@@ -34,18 +34,19 @@
  * collected, until it returns or is removed (FAULTS 61).
  *
  * Keys that are not deleted also accumulate metadata that is needed only while older copies exist: old version vector
- * entries, among them retry markers (`objects/history.ts`). The same rounds remove this metadata and keep
+ * entries, among them retry markers (`actors/dynamo/object/history.ts`). The same rounds remove this metadata and keep
  * the value. If such a key has changed since step 1, it loses only the metadata that it had in step 1. `refiller.ts`
  * handles old copies in a restored directory or a damaged store.
  */
 
-import type { HintStoreProtocol } from "../handoff/handoff_protocol.ts";
-import type { NodeId } from "../objects/ids.ts";
-import type { Collection } from "../replica_store/collection_rounds.ts";
-import { type Hashes, NO_HASHES, type RemovableKey } from "../replica_store/removal_protocol.ts";
-import { type Member, preferenceList, type Ring } from "../ring_manager/ring.ts";
-import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
-import { periodic, sleep } from "../runtime/periodic.ts";
+import type { HintStoreProtocol } from "../messages/handoff_protocol.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import type { Collection } from "../dynamo/recovery/gc_rounds.ts";
+import { type Hashes, NO_HASHES, type RemovableKey } from "../messages/removal_protocol.ts";
+import { type Member, preferenceList, type Ring } from "../dynamo/ring/ring.ts";
+import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
+import { periodic } from "../runtime/periodic.ts";
+import { sleep } from "../../storage/env/sleep.ts";
 import {
   type CollectionStatus,
   type COLLECTOR_CORE,
@@ -54,8 +55,8 @@ import {
   nextRound,
   type Report,
   type Step,
-} from "./collection_core.ts";
-import { storeOf } from "./exchange.ts";
+} from "../messages/collection_core.ts";
+import { storeOf } from "../messages/directory.ts";
 
 export interface CollectorOptions {
   readonly node: NodeId;

@@ -5,18 +5,20 @@
  */
 
 import { testTrust } from "../node/testing/trust.ts";
-import type { HintStoreProtocol } from "../handoff/handoff_protocol.ts";
-import { Collection, NO_ROUNDS } from "../replica_store/collection_rounds.ts";
-import type { NodeId } from "../objects/ids.ts";
-import type { RemovalProtocol } from "../replica_store/removal_protocol.ts";
-import { createRing, type Ring } from "../ring_manager/ring.ts";
-import { encodeUtf8 } from "../runtime/bytes.ts";
-import { type ActorSpec, ActorSystem, type Envelope } from "../runtime/mod.ts";
-import { assert, assertEquals } from "../runtime/testing/assert.ts";
+import type { HintStoreProtocol } from "../messages/handoff_protocol.ts";
+import { Collection, NO_ROUNDS } from "../dynamo/recovery/gc_rounds.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import type { RemovalProtocol } from "../messages/removal_protocol.ts";
+import { createRing, type Ring } from "../dynamo/ring/ring.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import type { ActorSpec } from "../runtime/actor.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { fake } from "../runtime/testing/fake.ts";
 import { oneForOne } from "../runtime/testing/stage.ts";
-import { COLLECTOR_CORE, type CollectorProtocol, type Step } from "./collection_core.ts";
+import { COLLECTOR_CORE, type CollectorProtocol, type Step } from "../messages/collection_core.ts";
 import { collector } from "./collector.ts";
+import { ActorSystem } from "../runtime/system.ts";
+import type { Envelope } from "../runtime/messages.ts";
 
 const IDS = ["a0", "b0", "c0"].map((digits) => digits.repeat(16));
 /** The first member leads; the second one lists the tombstones of both partitions. */

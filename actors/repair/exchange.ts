@@ -15,9 +15,10 @@
  * the exchange. The next exchange repairs the remaining differences.
  */
 
-import { encodeHash, objectHash } from "../objects/hash.ts";
-import type { NodeId } from "../objects/ids.ts";
-import type { PartitionEntry, Placement, ReplicaStoreProtocol } from "../replica_store/store_protocol.ts";
+import { encodeHash, objectHash } from "../dynamo/object/hash.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import type { PartitionEntry } from "../messages/store_protocol.ts";
+import type { Placement } from "../dynamo/ring/ownership.ts";
 import {
   type CutDigests,
   type Digests,
@@ -25,14 +26,20 @@ import {
   type MergeAnswer,
   NO_DIGESTS,
   type TreeProtocol,
-} from "../replica_store/tree_protocol.ts";
-import { equalBytes, toHex } from "../runtime/bytes.ts";
-import type { ActorContext } from "../runtime/mod.ts";
-import { sleep } from "../runtime/periodic.ts";
-import type { Body, Protocol, Ref, Reply } from "../runtime/messages.ts";
-import type { Budget } from "./budget.ts";
-import { type Difference, differences, type KeyDifference, keyDifferences } from "./difference.ts";
-import { type Cut, decodeDigest, isSameCut } from "./digest.ts";
+} from "../messages/tree_protocol.ts";
+import { equalBytes, toHex } from "../../storage/util/bytes.ts";
+import type { ActorContext } from "../runtime/actor.ts";
+import { sleep } from "../../storage/env/sleep.ts";
+import type { Body, Protocol, Reply } from "../runtime/messages.ts";
+import type { Budget } from "../runtime/budget.ts";
+import {
+  type Difference,
+  differences,
+  type KeyDifference,
+  keyDifferences,
+} from "../dynamo/merkle/difference.ts";
+import { type Cut, decodeDigest, isSameCut } from "../dynamo/merkle/digest.ts";
+import { storeOf } from "../messages/directory.ts";
 
 /** A replica store on this node or another one. A request to the store rejects if it is not answered in time. */
 export interface Side {
@@ -40,15 +47,6 @@ export interface Side {
     kind: K,
     body: Body<TreeProtocol, K>,
   ): Promise<Reply<TreeProtocol, K>>;
-}
-
-/** Returns a reference to the replica store of `node`, or to the local store if `node` is null. */
-export function storeOf(
-  context: Pick<ActorContext<Protocol>, "ref">,
-  node: NodeId | null,
-): Ref<ReplicaStoreProtocol> {
-  const actor = "replica_store";
-  return context.ref<ReplicaStoreProtocol>(node === null ? actor : { node, actor });
 }
 
 /** The root digests of a partition's hash tree, at this node and at another owner; null if unknown. */

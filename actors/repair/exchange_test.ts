@@ -1,9 +1,9 @@
 import fc from "fast-check";
-import { HASH_BYTES } from "../objects/hash.ts";
-import { encodeUtf8 } from "../runtime/bytes.ts";
-import { assert, assertEquals } from "../runtime/testing/assert.ts";
-import type { KeyPage } from "../replica_store/tree_protocol.ts";
-import { EMPTY_DIGEST, encodeDigest } from "./digest.ts";
+import { HASH_BYTES } from "../dynamo/object/hash.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
+import type { KeyPage } from "../dynamo/merkle/difference.ts";
+import { EMPTY_DIGEST, encodeDigest } from "../dynamo/merkle/digest.ts";
 import { exchange, type ExchangeOptions, lacksMost, type Outcome, type Side } from "./exchange.ts";
 import { objectOf, TestSide } from "./testing/side.ts";
 

@@ -7,19 +7,18 @@
  *
  * The expirer sends the same delete as a client that has read the expired values, so a concurrent write stays, and so
  * does a concurrent change of the expiry time. The tombstone gets the write time and the expiry time of the value.
- * These mark it as the remains of an expired value, which hide no later change (`actors/objects/conflicts.ts`).
+ * These mark it as the remains of an expired value, which hide no later change (`actors/dynamo/object/conflicts.ts`).
  */
 
-import type { GetSuccess, OriginProtocol } from "../coordinator/coordinator_protocol.ts";
-import { decodeSeen } from "../objects/context.ts";
-import { descends } from "../objects/version_vector.ts";
-import type { ExpiredKey } from "../replica_store/expiry.ts";
-import type { ReplicaStoreProtocol } from "../replica_store/store_protocol.ts";
-import { CoordinatorClient } from "../requests/coordinator_client.ts";
-import type { Ring } from "../ring_manager/ring.ts";
-import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
+import type { GetSuccess, OriginProtocol } from "../messages/coordinator_protocol.ts";
+import { decodeSeen } from "../dynamo/object/context.ts";
+import { descends } from "../dynamo/object/version_vector.ts";
+import type { ExpiredKey, ReplicaStoreProtocol } from "../messages/store_protocol.ts";
+import { CoordinatorClient } from "../kv/coordinator_client.ts";
+import type { Ring } from "../dynamo/ring/ring.ts";
+import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
 import { periodic } from "../runtime/periodic.ts";
-import type { Budget } from "./budget.ts";
+import type { Budget } from "../runtime/budget.ts";
 
 export type ExpirerProtocol = OriginProtocol & {
   /** Delete the values that have expired. Sent by the expirer's own timer. */

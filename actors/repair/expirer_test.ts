@@ -5,14 +5,14 @@
  * @module
  */
 
-import { encodeContext } from "../objects/context.ts";
-import type { Clock } from "../objects/version_vector.ts";
-import type { ExpiryStep } from "../replica_store/expiry.ts";
-import type { CoordinatorProtocol, GetOutcome, OriginProtocol } from "../coordinator/coordinator_protocol.ts";
-import type { Ring } from "../ring_manager/ring.ts";
-import { decodeUtf8, encodeUtf8 } from "../runtime/bytes.ts";
-import type { ActorSpec } from "../runtime/mod.ts";
-import { assertEquals } from "../runtime/testing/assert.ts";
+import { encodeContext } from "../dynamo/object/context.ts";
+import type { Clock } from "../dynamo/object/version_vector.ts";
+import type { ExpiryStep } from "../messages/store_protocol.ts";
+import type { CoordinatorProtocol, GetOutcome, OriginProtocol } from "../messages/coordinator_protocol.ts";
+import type { Ring } from "../dynamo/ring/ring.ts";
+import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
+import type { ActorSpec } from "../runtime/actor.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { oneForOne, stage } from "../runtime/testing/stage.ts";
 import { expirer, EXPIRER_CORE } from "./expirer.ts";
 

@@ -5,12 +5,12 @@
  * @module
  */
 
-import { EngineError } from "../../storage/engine.ts";
+import { EngineError } from "../../storage/engine/engine.ts";
 import { withChanges } from "../../storage/testing/with_changes.ts";
-import { encodeUtf8 } from "../runtime/bytes.ts";
-import { assertEquals, assertNotEquals } from "../runtime/testing/assert.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { assertEquals, assertNotEquals } from "../../storage/util/testing/assert.ts";
 import { exchange } from "./exchange.ts";
-import { decodeDigest } from "./digest.ts";
+import { decodeDigest } from "../dynamo/merkle/digest.ts";
 import { objectOf, TestSide } from "./testing/side.ts";
 
 const KEYS = 6;

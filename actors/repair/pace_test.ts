@@ -1,5 +1,5 @@
-import { assert, assertEquals } from "../runtime/testing/assert.ts";
-import { LatencyWindow, nextRate } from "./budget.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
+import { LatencyWindow, nextRate } from "../runtime/budget.ts";
 
 Deno.test("pace: background work becomes slower if client requests are slow, and faster if they are not", () => {
   const settings = { leastBytesPerS: 1_000, mostBytesPerS: 16_000, targetMs: 50 };

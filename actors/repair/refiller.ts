@@ -14,35 +14,27 @@
  * The exchange of anti-entropy (`exchange.ts`) fetches the data, and skips everything that this node has already. So
  * after an interruption the refiller continues where it was.
  *
- * The refiller also decides what happens to copies that may be outdated (`replica_store/outdated.ts`). Merging such a
- * copy with the others may bring back a deleted value whose tombstone was collected meanwhile. Dropping it may lose an
- * acknowledged write. If no other owner has lost data, they hold every acknowledged write, so the copy is dropped and
- * fetched again. Otherwise it is merged, because a deleted value that comes back is better than a lost write.
+ * The refiller also decides what happens to copies that may be outdated (`actors/dynamo/recovery/outdated.ts`). Merging
+ * such a copy with the others may bring back a deleted value whose tombstone was collected meanwhile. Dropping it may
+ * lose an acknowledged write. If no other owner has lost data, they hold every acknowledged write, so the copy is
+ * dropped and fetched again. Otherwise it is merged, because a deleted value that comes back is better than a lost
+ * write.
  */
 
-import type { NodeId } from "../objects/ids.ts";
-import type { Loss, Losses, MoveProgress } from "../replica_store/store_protocol.ts";
-import type { Standing } from "../replica_store/removal_protocol.ts";
-import { TREE_ITEMS } from "../replica_store/tree_protocol.ts";
-import { isGone, sourcesOf } from "../ring_manager/moves.ts";
-import { preferenceList } from "../ring_manager/ring.ts";
-import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import type { Losses, MoveProgress } from "../messages/store_protocol.ts";
+import type { Loss } from "../dynamo/recovery/incomplete.ts";
+import type { Standing } from "../messages/removal_protocol.ts";
+import { TREE_ITEMS } from "../messages/tree_protocol.ts";
+import { isGone, sourcesOf } from "../dynamo/ring/moves.ts";
+import { preferenceList } from "../dynamo/ring/ring.ts";
+import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
 import { periodic } from "../runtime/periodic.ts";
 import type { Protocol } from "../runtime/messages.ts";
-import type { Budget } from "./budget.ts";
-import { between, exchange, isEqual, lacksMost, rootsOf, storeOf } from "./exchange.ts";
-
-export type RefillerProtocol = {
-  /** Fetch the data that this node lacks. Sent by a timer, and by the replica store after it has lost data. */
-  refill: [Record<never, never>, void];
-  describe: [Record<never, never>, CopyStatus];
-};
-
-/** The refiller's part of the node's status report. */
-export type CopyStatus = {
-  /** The number of bytes that this actor has fetched from other owners of partitions since it started. */
-  readonly fetchedBytes: number;
-};
+import type { Budget } from "../runtime/budget.ts";
+import { between, exchange, isEqual, lacksMost, rootsOf } from "./exchange.ts";
+import { storeOf } from "../messages/directory.ts";
+import type { RefillerProtocol } from "../messages/repair_protocol.ts";
 
 /** Decisions that a test can replace to plant a bug. */
 export const REFILLER_CORE = { sourcesOf, exchange, fateOf, hasKeptAll };

@@ -5,16 +5,17 @@
  * @module
  */
 
-import type { ReplicaStoreProtocol } from "../replica_store/store_protocol.ts";
-import type { NodeId } from "../objects/ids.ts";
-import type { Standing } from "../replica_store/removal_protocol.ts";
-import { TREE_ITEMS } from "../replica_store/tree_protocol.ts";
-import { createRing, type Ring } from "../ring_manager/ring.ts";
-import type { ActorSpec } from "../runtime/mod.ts";
-import { assert, assertEquals } from "../runtime/testing/assert.ts";
+import type { ReplicaStoreProtocol } from "../messages/store_protocol.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import type { Standing } from "../messages/removal_protocol.ts";
+import { TREE_ITEMS } from "../messages/tree_protocol.ts";
+import { createRing, type Ring } from "../dynamo/ring/ring.ts";
+import type { ActorSpec } from "../runtime/actor.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { oneForOne, playOthers, stage } from "../runtime/testing/stage.ts";
-import { EMPTY_DIGEST, encodeDigest } from "./digest.ts";
-import { refiller, REFILLER_CORE, type RefillerProtocol } from "./refiller.ts";
+import { EMPTY_DIGEST, encodeDigest } from "../dynamo/merkle/digest.ts";
+import { refiller, REFILLER_CORE } from "./refiller.ts";
+import type { RefillerProtocol } from "../messages/repair_protocol.ts";
 
 const IDS = ["a1", "b2", "c3"].map((name) => name.repeat(16));
 const [NODE, B, C] = IDS as [NodeId, NodeId, NodeId];

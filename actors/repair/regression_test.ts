@@ -1,8 +1,8 @@
-import type { Standing } from "../replica_store/removal_protocol.ts";
-import type { NodeId } from "../objects/ids.ts";
-import { createRing, type Ring } from "../ring_manager/ring.ts";
+import type { Standing } from "../messages/removal_protocol.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import { createRing, type Ring } from "../dynamo/ring/ring.ts";
 import type { Address } from "../runtime/messages.ts";
-import { assertEquals } from "../runtime/testing/assert.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { fateOf, resolveOutdated } from "./refiller.ts";
 
 const WELL: Standing = { isSerious: false, incomplete: [], sealed: 2 };

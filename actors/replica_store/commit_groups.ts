@@ -8,11 +8,11 @@
  * because then the earlier records are durable, too.
  */
 
-import { type Engine, EngineError } from "../../storage/engine.ts";
-import type { Log } from "../runtime/environment.ts";
+import { type Engine, EngineError } from "../../storage/engine/engine.ts";
+import type { Log } from "../../storage/env/environment.ts";
 import type { OpenSpan } from "../runtime/tracing.ts";
-import type { WriteAnswer } from "./key_requests.ts";
-import type { EncodedObject, NodeId } from "../objects/ids.ts";
+import type { WriteAnswer } from "../dynamo/quorum/answers.ts";
+import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
 
 /** A coordinator that waits for a write to become durable. `ticket` is its request number; 0 means "do not answer". */
 export interface Waiter {
@@ -24,7 +24,7 @@ export interface Waiter {
 /** Why the engine refused a record. `overloaded`: too many writes wait for the disk. `unavailable`: other reasons. */
 export type EngineRefusal = "overloaded" | "unavailable";
 
-/** Decides which writes the disk has space for; `actors/node/reserve.ts` describes the members. */
+/** Decides which writes the disk has space for; `storage/env/reserve.ts` describes the members. */
 export interface Space {
   readonly refusal: string | null;
   admit(sizeBytes: number, isDelete: () => boolean): boolean;

@@ -1,6 +1,6 @@
-import { EngineError } from "../../storage/engine.ts";
+import { EngineError } from "../../storage/engine/engine.ts";
 import { fake } from "../runtime/testing/fake.ts";
-import { assert, assertEquals } from "../runtime/testing/assert.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { CommitGroups } from "./commit_groups.ts";
 
 const KEY = Uint8Array.of(1);

@@ -9,32 +9,17 @@
  * time. So usually only one owner creates a tombstone.
  */
 
-import type { Clock } from "../objects/version_vector.ts";
-import type { StoredObject } from "../objects/object.ts";
-import { expiresAt } from "../objects/conflicts.ts";
-import { ageOf } from "../objects/tally.ts";
+import type { StoredObject } from "../dynamo/object/object.ts";
+import { expiresAt } from "../dynamo/object/conflicts.ts";
+import { ageOf } from "../dynamo/object/tally.ts";
 import type { Records } from "./records.ts";
+import type { ExpiredKey, ExpiryStep } from "../messages/store_protocol.ts";
 
 /** Each owner of a partition waits this much longer than the previous owner before it deletes an expired key. */
 const TURN_MS = 15_000;
 /** If an expired key still exists after this time, its delete may have failed, and is repeated. */
 const AGAIN_MS = 30_000;
 const PAGE = { limit: 256, limitBytes: 512 * 1024 };
-
-export interface ExpiredKey {
-  readonly key: Uint8Array;
-  /** The version vector of the key. The delete replaces only the versions that this vector includes. */
-  readonly clock: Clock;
-  /** When the newest of the expired values was written, in milliseconds since 1970. */
-  readonly ageMs: number;
-  readonly expiresMs: number;
-}
-
-/** The expired keys in one page of a partition, and the number of bytes read. */
-export interface ExpiryStep {
-  readonly due: readonly ExpiredKey[];
-  readonly readBytes: number;
-}
 
 export class Expiry {
   /** Maps each partition to the earliest time at which a key in it may expire. */

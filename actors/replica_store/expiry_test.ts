@@ -1,10 +1,10 @@
-import type { Engine } from "../../storage/engine.ts";
-import { assert, assertEquals } from "../runtime/testing/assert.ts";
+import type { Engine } from "../../storage/engine/engine.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { fake } from "../runtime/testing/fake.ts";
 import { Expiry } from "./expiry.ts";
-import { createVersion, type StoredObject } from "../objects/object.ts";
-import { merge } from "../objects/merge.ts";
-import { encodeObject } from "../objects/codec.ts";
+import { createVersion, type StoredObject } from "../dynamo/object/object.ts";
+import { merge } from "../dynamo/object/merge.ts";
+import { encodeObject } from "../dynamo/object/codec.ts";
 import { Records } from "./records.ts";
 
 /** Each owner of a partition waits this much longer than the previous owner. */

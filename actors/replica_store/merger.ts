@@ -3,14 +3,14 @@
  * objects only when the previous ones are durable. So the data of at most one message waits for a slow disk.
  */
 
-import type { EncodedObject } from "../objects/ids.ts";
-import type { StoredObject } from "../objects/object.ts";
+import type { EncodedObject } from "../dynamo/object/ids.ts";
+import type { StoredObject } from "../dynamo/object/object.ts";
 import type { CommitGroup, Waiter } from "./commit_groups.ts";
 import type { ObjectStore } from "./object_store.ts";
-import type { PartitionEntry } from "./store_protocol.ts";
-import type { ReplicaWrite } from "./key_requests.ts";
+import type { PartitionEntry } from "../messages/store_protocol.ts";
+import type { ReplicaWrite } from "../messages/key_requests.ts";
 import type { Records } from "./records.ts";
-import type { MergeAnswer } from "./tree_protocol.ts";
+import type { MergeAnswer } from "../messages/tree_protocol.ts";
 
 export type Incoming = Waiter & Pick<ReplicaWrite, "partition" | "key" | "object">;
 

@@ -1,10 +1,10 @@
-import { EngineError } from "../../storage/engine.ts";
+import { EngineError } from "../../storage/engine/engine.ts";
 import { TestSide } from "../repair/testing/side.ts";
-import { decodeUtf8, encodeUtf8 } from "../runtime/bytes.ts";
-import { assert, assertEquals } from "../runtime/testing/assert.ts";
+import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { fake } from "../runtime/testing/fake.ts";
 import { CommitGroups } from "./commit_groups.ts";
-import { verifyValues } from "../objects/object.ts";
+import { verifyValues } from "../dynamo/object/object.ts";
 import { type Merge, Merger } from "./merger.ts";
 import { Records } from "./records.ts";
 import { KEY, objectOf, settled, type StoreStage, storeStage } from "./testing/store_stage.ts";

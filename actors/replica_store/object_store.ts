@@ -3,18 +3,19 @@
  * unique ids, and answer coordinators.
  */
 
-import type { Engine } from "../../storage/engine.ts";
-import type { CoordinatorProtocol } from "../coordinator/coordinator_protocol.ts";
-import { type Clock, counterOf } from "../objects/version_vector.ts";
-import { Dots } from "../objects/dots.ts";
-import type { NodeId } from "../objects/ids.ts";
-import type { StoredObject } from "../objects/object.ts";
-import type { ActorContext } from "../runtime/mod.ts";
+import type { Engine } from "../../storage/engine/engine.ts";
+import type { CoordinatorProtocol } from "../messages/coordinator_protocol.ts";
+import { type Clock, counterOf } from "../dynamo/object/version_vector.ts";
+import { Dots } from "../dynamo/object/dots.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import type { StoredObject } from "../dynamo/object/object.ts";
+import type { ActorContext } from "../runtime/actor.ts";
 import type { Protocol, Ref } from "../runtime/messages.ts";
 import { CommitGroups, type Space, type Waiter } from "./commit_groups.ts";
 import type { ReplicaStoreCore } from "./options.ts";
-import type { VersionAnswer } from "./store_protocol.ts";
-import type { ReadAnswer, ReplicaRead, ReplicaWrite, WriteAnswer, WriteRefusal } from "./key_requests.ts";
+import type { VersionAnswer } from "../messages/store_protocol.ts";
+import type { ReplicaRead, ReplicaWrite } from "../messages/key_requests.ts";
+import type { ReadAnswer, WriteAnswer, WriteRefusal } from "../dynamo/quorum/answers.ts";
 import { Records } from "./records.ts";
 
 /** Why a store refuses a write. `epoch` is the epoch of the store's ring, and only set for the code `wrong-epoch`. */

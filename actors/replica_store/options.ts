@@ -1,21 +1,21 @@
 /** The options of the replica store, and the pure functions that make its decisions. */
 
-import type { Engine } from "../../storage/engine.ts";
-import type { TrustKeeper } from "../node/trust_keeper.ts";
-import type { ConflictPolicy } from "../objects/conflicts.ts";
-import { decodeSeen } from "../objects/context.ts";
-import { newActorId } from "../objects/dots.ts";
-import { objectHash } from "../objects/hash.ts";
-import { hasLongHistory, withoutHistory, withoutOldHistory } from "../objects/history.ts";
-import type { EncodedObject, NodeId } from "../objects/ids.ts";
-import { merge } from "../objects/merge.ts";
-import { createVersion, type StoredObject, verifyValues } from "../objects/object.ts";
-import { isSimple } from "../objects/simple.ts";
-import { HashTree } from "../repair/hash_tree.ts";
-import type { CurrentRing } from "../ring_manager/ring_protocol.ts";
-import { type Collection, isStale } from "./collection_rounds.ts";
+import type { Engine } from "../../storage/engine/engine.ts";
+import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
+import { decodeSeen } from "../dynamo/object/context.ts";
+import { newActorId } from "../dynamo/object/dots.ts";
+import { objectHash } from "../dynamo/object/hash.ts";
+import { hasLongHistory, withoutHistory, withoutOldHistory } from "../dynamo/object/history.ts";
+import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
+import { merge } from "../dynamo/object/merge.ts";
+import { createVersion, type StoredObject, verifyValues } from "../dynamo/object/object.ts";
+import { isSimple } from "../dynamo/object/simple.ts";
+import { HashTree } from "../dynamo/merkle/hash_tree.ts";
+import type { CurrentRing } from "../messages/ring_protocol.ts";
+import { type Collection, isStale } from "../dynamo/recovery/gc_rounds.ts";
 import type { Space } from "./commit_groups.ts";
-import { mayDrop } from "./ownership.ts";
+import { mayDrop } from "../dynamo/ring/ownership.ts";
+import type { TrustKeeper } from "../dynamo/recovery/trust.ts";
 
 /** The pure functions that make the store's decisions. A test can replace one of them to plant a bug. */
 export const REPLICA_STORE_CORE = {

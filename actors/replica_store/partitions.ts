@@ -1,35 +1,29 @@
 /**
  * The state of this node's copies of partitions.
  *
- * A copy is **incomplete** if it may lack acknowledged writes (`incomplete.ts`). It accepts writes, and is refilled
- * from the other owners. A copy is **outdated** if it may hold values that were deleted since (`outdated.ts`). It
- * accepts no writes, and the store sends nothing from it, until the refiller replaces it or accepts it as it is.
+ * A copy is **incomplete** if it may lack acknowledged writes (`actors/dynamo/recovery/incomplete.ts`). It accepts
+ * writes, and is refilled from the other owners. A copy is **outdated** if it may hold values that were deleted since
+ * (`actors/dynamo/recovery/outdated.ts`). It accepts no writes, and the store sends nothing from it, until the refiller
+ * replaces it or accepts it as it is.
  *
  * Whenever the store may have lost versions that it created, it takes a new id in version vectors (its actor id).
  * Otherwise it might use the same version number twice (`object.ts`, "The gap rule").
  */
 
-import { EngineError } from "../../storage/engine.ts";
-import type { RefillerProtocol } from "../repair/refiller.ts";
-import { sourcesOf } from "../ring_manager/moves.ts";
-import { preferenceList, type Ring } from "../ring_manager/ring.ts";
-import { toHex } from "../runtime/bytes.ts";
-import type { ActorContext } from "../runtime/mod.ts";
-import { IncompletePartitions } from "./incomplete.ts";
+import { EngineError } from "../../storage/engine/engine.ts";
+import type { RefillerProtocol } from "../messages/repair_protocol.ts";
+import { sourcesOf } from "../dynamo/ring/moves.ts";
+import { preferenceList, type Ring } from "../dynamo/ring/ring.ts";
+import { toHex } from "../../storage/util/bytes.ts";
+import type { ActorContext } from "../runtime/actor.ts";
+import { IncompletePartitions, type Loss } from "../dynamo/recovery/incomplete.ts";
 import type { KeyIndex } from "./upkeep_index.ts";
 import type { ObjectStore } from "./object_store.ts";
 import type { ReplicaStoreOptions } from "./options.ts";
-import { OutdatedCopies } from "./outdated.ts";
-import { Ownership } from "./ownership.ts";
-import type {
-  Loss,
-  Losses,
-  MoveProgress,
-  Placement,
-  ReplicaStoreProtocol,
-  StoreWeights,
-} from "./store_protocol.ts";
-import type { Standing, StoreRun } from "./removal_protocol.ts";
+import { OutdatedCopies } from "../dynamo/recovery/outdated.ts";
+import { Ownership, type Placement } from "../dynamo/ring/ownership.ts";
+import type { Losses, MoveProgress, ReplicaStoreProtocol, StoreWeights } from "../messages/store_protocol.ts";
+import type { Standing, StoreRun } from "../messages/removal_protocol.ts";
 
 const LOSS_ID_BYTES = 8;
 const DROP_AGAIN_MS = 10_000;

@@ -1,5 +1,5 @@
-import { EngineError } from "../../storage/engine.ts";
-import { assertEquals, assertNotEquals } from "../runtime/testing/assert.ts";
+import { EngineError } from "../../storage/engine/engine.ts";
+import { assertEquals, assertNotEquals } from "../../storage/util/testing/assert.ts";
 import { KEY, objectOf, settled, storeStage } from "./testing/store_stage.ts";
 
 const ASK = { timeoutMs: 1_000 };

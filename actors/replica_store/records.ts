@@ -3,11 +3,11 @@
  * damaged records are also counted.
  */
 
-import { type Engine, isDamage } from "../../storage/engine.ts";
-import type { Log, LogFields } from "../runtime/environment.ts";
-import type { StoredObject } from "../objects/object.ts";
-import { decodeObject } from "../objects/codec.ts";
-import type { EncodedObject } from "../objects/ids.ts";
+import { type Engine, isDamage } from "../../storage/engine/engine.ts";
+import type { Log, LogFields } from "../../storage/env/environment.ts";
+import type { StoredObject } from "../dynamo/object/object.ts";
+import { decodeObject } from "../dynamo/object/codec.ts";
+import type { EncodedObject } from "../dynamo/object/ids.ts";
 
 /** Why a record cannot be read. `unreadable`: the disk cannot read it now. `unavailable`: the store is closed. */
 export type RecordTrouble = "unreadable" | "unavailable";

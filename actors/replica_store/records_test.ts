@@ -1,5 +1,5 @@
-import { type Engine, EngineError } from "../../storage/engine.ts";
-import { assertEquals } from "../runtime/testing/assert.ts";
+import { type Engine, EngineError } from "../../storage/engine/engine.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { fake } from "../runtime/testing/fake.ts";
 import { Records } from "./records.ts";
 import { objectOf } from "./testing/store_stage.ts";

@@ -1,24 +1,25 @@
 /**
  * Removes history from the objects of a replica store. History is the data that serves only to recognise older copies
- * of an object, such as tombstones (`objects/history.ts`). There are three steps: list the keys with removable history,
- * report the hashes of their durable objects, and remove the history if all owners have the same hashes.
- * `actors/repair/collector.ts` decides when each step happens.
+ * of an object, such as tombstones (`actors/dynamo/object/history.ts`). There are three steps: list the keys with
+ * removable history, report the hashes of their durable objects, and remove the history if all owners have the same
+ * hashes. `actors/repair/collector.ts` decides when each step happens.
  */
 
-import { encodeObject } from "../objects/codec.ts";
-import { encodeHash } from "../objects/hash.ts";
-import { type History, historyOf, isDeleted } from "../objects/history.ts";
-import type { EncodedObject } from "../objects/ids.ts";
-import type { StoredObject } from "../objects/object.ts";
-import { equalBytes } from "../runtime/bytes.ts";
+import { encodeObject } from "../dynamo/object/codec.ts";
+import { encodeHash } from "../dynamo/object/hash.ts";
+import { type History, historyOf, isDeleted } from "../dynamo/object/history.ts";
+import type { EncodedObject } from "../dynamo/object/ids.ts";
+import type { StoredObject } from "../dynamo/object/object.ts";
+import { equalBytes } from "../../storage/util/bytes.ts";
 import type { KeyIndex } from "./upkeep_index.ts";
 import type { ReplicaStoreCore } from "./options.ts";
 import type { Partitions } from "./partitions.ts";
-import { PAGE_ENTRIES, type Placement } from "./store_protocol.ts";
-import { type Hashes, NO_HASHES, type RemovableKeys, type Removal } from "./removal_protocol.ts";
+import { PAGE_ENTRIES } from "../messages/store_protocol.ts";
+import type { Placement } from "../dynamo/ring/ownership.ts";
+import { type Hashes, NO_HASHES, type RemovableKeys, type Removal } from "../messages/removal_protocol.ts";
 import type { Records } from "./records.ts";
 import type { Trees } from "./trees.ts";
-import type { Dots } from "../objects/dots.ts";
+import type { Dots } from "../dynamo/object/dots.ts";
 
 export interface RemoverParts {
   readonly core: Pick<

@@ -7,28 +7,28 @@
  * keys.
  */
 
-import type { Engine } from "../../storage/engine.ts";
-import type { CoordinatorProtocol } from "../coordinator/coordinator_protocol.ts";
-import { decodeObject, encodeObject } from "../objects/codec.ts";
-import type { EncodedObject } from "../objects/ids.ts";
-import { type StoredObject, withoutValues } from "../objects/object.ts";
-import { counterIn, replaces } from "../objects/simple.ts";
-import { compareDots } from "../objects/version_vector.ts";
-import type { RingManagerProtocol } from "../ring_manager/ring_protocol.ts";
-import { equalBytes } from "../runtime/bytes.ts";
-import type { ActorContext, ActorSpec } from "../runtime/mod.ts";
+import type { Engine } from "../../storage/engine/engine.ts";
+import type { CoordinatorProtocol } from "../messages/coordinator_protocol.ts";
+import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
+import type { EncodedObject } from "../dynamo/object/ids.ts";
+import { type StoredObject, withoutValues } from "../dynamo/object/object.ts";
+import { counterIn, replaces } from "../dynamo/object/simple.ts";
+import { compareDots } from "../dynamo/object/version_vector.ts";
+import type { RingManagerProtocol } from "../messages/ring_protocol.ts";
+import { equalBytes } from "../../storage/util/bytes.ts";
+import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
 import type { Handlers } from "../runtime/messages.ts";
-import type { ExpiryStep } from "./expiry.ts";
 import { KeyIndex } from "./upkeep_index.ts";
 import { ObjectStore } from "./object_store.ts";
 import type { ReplicaStoreOptions } from "./options.ts";
 import { Partitions } from "./partitions.ts";
-import type { ReplicaStoreProtocol, ReplicaStoreStatus } from "./store_protocol.ts";
-import type { ReadAnswer, ReplicaRead, ReplicaRequest, ReplicaWrite } from "./key_requests.ts";
-import type { RemovalProtocol } from "./removal_protocol.ts";
+import type { ExpiryStep, ReplicaStoreProtocol, ReplicaStoreStatus } from "../messages/store_protocol.ts";
+import type { ReplicaRead, ReplicaRequest, ReplicaWrite } from "../messages/key_requests.ts";
+import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
+import type { RemovalProtocol } from "../messages/removal_protocol.ts";
 import { type Incoming, Merger } from "./merger.ts";
 import { Remover } from "./remover.ts";
-import { NO_DIGESTS, NO_KEYS, NO_OBJECTS, NO_PIECES, type TreeProtocol } from "./tree_protocol.ts";
+import { NO_DIGESTS, NO_KEYS, NO_OBJECTS, NO_PIECES, type TreeProtocol } from "../messages/tree_protocol.ts";
 import { type KeyStorage, VersionCreator } from "./version_creator.ts";
 
 export function replicaStore(options: ReplicaStoreOptions): ActorSpec<ReplicaStoreProtocol> {

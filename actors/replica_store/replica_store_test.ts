@@ -1,12 +1,12 @@
-import { type Engine, EngineError } from "../../storage/engine.ts";
-import { encodeUtf8, equalBytes } from "../runtime/bytes.ts";
-import { crc32c } from "../runtime/crc32c.ts";
-import { assert, assertEquals } from "../runtime/testing/assert.ts";
-import { createVersion } from "../objects/object.ts";
-import { merge } from "../objects/merge.ts";
-import { decodeObject, encodeObject } from "../objects/codec.ts";
+import { type Engine, EngineError } from "../../storage/engine/engine.ts";
+import { encodeUtf8, equalBytes } from "../../storage/util/bytes.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
+import { createVersion } from "../dynamo/object/object.ts";
+import { merge } from "../dynamo/object/merge.ts";
+import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
 import type { ReplicaStoreCore } from "./options.ts";
-import type { EncodedObject } from "../objects/ids.ts";
+import type { EncodedObject } from "../dynamo/object/ids.ts";
 import {
   KEY,
   objectOf,

@@ -1,10 +1,10 @@
-import { type Engine, EngineError } from "../../storage/engine.ts";
-import { plan } from "../ring_manager/plan.ts";
-import { createRing, type RingChange } from "../ring_manager/ring.ts";
-import { crc32c } from "../runtime/crc32c.ts";
-import { assert, assertEquals } from "../runtime/testing/assert.ts";
-import { createVersion } from "../objects/object.ts";
-import { encodeObject } from "../objects/codec.ts";
+import { type Engine, EngineError } from "../../storage/engine/engine.ts";
+import { plan } from "../dynamo/ring/plan.ts";
+import { createRing, type RingChange } from "../dynamo/ring/ring.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
+import { createVersion } from "../dynamo/object/object.ts";
+import { encodeObject } from "../dynamo/object/codec.ts";
 import { KEY, NODE, objectOf, settled, type StoreStage, storeStage } from "./testing/store_stage.ts";
 
 const OTHERS = ["b0".repeat(16), "c0".repeat(16)];

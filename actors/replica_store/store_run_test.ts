@@ -1,9 +1,9 @@
-import type { Change, Damage } from "../../storage/engine.ts";
-import { encodeUtf8 } from "../runtime/bytes.ts";
-import { assert, assertEquals } from "../runtime/testing/assert.ts";
-import { createVersion } from "../objects/object.ts";
-import { encodeObject } from "../objects/codec.ts";
-import type { EncodedObject } from "../objects/ids.ts";
+import type { Change, Damage } from "../../storage/engine/engine.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
+import { createVersion } from "../dynamo/object/object.ts";
+import { encodeObject } from "../dynamo/object/codec.ts";
+import type { EncodedObject } from "../dynamo/object/ids.ts";
 import { KEY, objectOf, storeStage } from "./testing/store_stage.ts";
 
 const OTHERS = ["b0".repeat(16), "c0".repeat(16)];

@@ -12,7 +12,7 @@
  * is damaged, some code has written a record without updating the tree. Such bugs are counted and shown in `status`.
  */
 
-import type { EngineError, ScanOptions } from "../../storage/engine.ts";
+import type { EngineError, ScanOptions } from "../../storage/engine/engine.ts";
 import {
   type Cut,
   type Digest,
@@ -21,26 +21,26 @@ import {
   type HashedKey,
   isSameCut,
   isWithin,
-} from "../repair/digest.ts";
-import { type HashTree, LEAF_KEYS } from "../repair/hash_tree.ts";
-import { encodeHash, type ObjectHash } from "../objects/hash.ts";
-import { equalBytes, toHex } from "../runtime/bytes.ts";
+} from "../dynamo/merkle/digest.ts";
+import { type HashTree, LEAF_KEYS } from "../dynamo/merkle/hash_tree.ts";
+import { encodeHash, type ObjectHash } from "../dynamo/object/hash.ts";
+import { equalBytes, toHex } from "../../storage/util/bytes.ts";
 import type { Records } from "./records.ts";
 import type { ReplicaStoreCore } from "./options.ts";
-import { PAGE_ENTRIES, type PartitionEntry } from "./store_protocol.ts";
-import type { EncodedObject } from "../objects/ids.ts";
-import type { StoredObject } from "../objects/object.ts";
+import { PAGE_ENTRIES, type PartitionEntry } from "../messages/store_protocol.ts";
+import type { EncodedObject } from "../dynamo/object/ids.ts";
+import type { StoredObject } from "../dynamo/object/object.ts";
 import {
   type CutDigests,
   type Digests,
-  type KeyPage,
   type KeyRequest,
   NO_KEYS,
   NO_OBJECTS,
   type Objects,
   type Stretch,
   type TreeStatus,
-} from "./tree_protocol.ts";
+} from "../messages/tree_protocol.ts";
+import type { KeyPage } from "../dynamo/merkle/difference.ts";
 
 /** How many keys of a partition are read at a time to build its hash tree. `SLICE_BYTES` limits their size. */
 const SLICE_ENTRIES = 256;

@@ -4,15 +4,15 @@
  * records to build the hash trees (`trees.ts`), and also fills the rest of the index.
  */
 
-import type { EncodedObject } from "../objects/ids.ts";
-import { isDeleted } from "../objects/history.ts";
-import type { StoredObject } from "../objects/object.ts";
-import { fromHex, toHex } from "../runtime/bytes.ts";
-import type { ActorContext } from "../runtime/mod.ts";
+import type { EncodedObject } from "../dynamo/object/ids.ts";
+import { isDeleted } from "../dynamo/object/history.ts";
+import type { StoredObject } from "../dynamo/object/object.ts";
+import { fromHex, toHex } from "../../storage/util/bytes.ts";
+import type { ActorContext } from "../runtime/actor.ts";
 import { Expiry } from "./expiry.ts";
 import type { ObjectStore } from "./object_store.ts";
 import type { ReplicaStoreCore } from "./options.ts";
-import type { ReplicaStoreProtocol } from "./store_protocol.ts";
+import type { ReplicaStoreProtocol } from "../messages/store_protocol.ts";
 import { Trees } from "./trees.ts";
 
 /** {@link KnownKeys} remembers at most `MOST_OF_ONE` keys per partition, and at most `MOST` keys in total. */
@@ -26,7 +26,9 @@ const SURVEY_AGAIN_MS = 1_000;
 export class KeyIndex {
   /** Keys that hold only tombstones. */
   readonly tombstones = new KnownKeys(isDeleted);
-  /** Live keys whose objects have enough outdated metadata to be worth a cleanup (`objects/history.ts`). */
+  /**
+   * Live keys whose objects have enough outdated metadata to be worth a cleanup (`actors/dynamo/object/history.ts`).
+   */
   readonly histories: KnownKeys;
   readonly expiry: Expiry;
   readonly trees: Trees;

@@ -1,5 +1,5 @@
-import { assertEquals } from "../runtime/testing/assert.ts";
-import { isDeleted } from "../objects/history.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
+import { isDeleted } from "../dynamo/object/history.ts";
 import { KnownKeys } from "./upkeep_index.ts";
 
 /** A deleted object, and one that has a value beside a tombstone. */

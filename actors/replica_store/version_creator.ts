@@ -6,19 +6,20 @@
  * one message, so that no other write comes in between.
  */
 
-import { covers, descends, EMPTY_CLOCK } from "../objects/version_vector.ts";
-import { encodeObject } from "../objects/codec.ts";
-import { canExpire, replacedBy, unseen } from "../objects/conflicts.ts";
-import type { Seen } from "../objects/context.ts";
-import type { EncodedObject } from "../objects/ids.ts";
-import { seenAfter, seenIn, type StoredObject } from "../objects/object.ts";
-import type { Ring } from "../ring_manager/ring.ts";
-import type { Clock as Time } from "../runtime/environment.ts";
+import { covers, descends, EMPTY_CLOCK } from "../dynamo/object/version_vector.ts";
+import { encodeObject } from "../dynamo/object/codec.ts";
+import { canExpire, replacedBy, unseen } from "../dynamo/object/conflicts.ts";
+import type { Seen } from "../dynamo/object/context.ts";
+import type { EncodedObject } from "../dynamo/object/ids.ts";
+import { seenAfter, seenIn, type StoredObject } from "../dynamo/object/object.ts";
+import type { Ring } from "../dynamo/ring/ring.ts";
+import type { Clock as Time } from "../../storage/env/environment.ts";
 import type { Waiter } from "./commit_groups.ts";
 import type { ObjectStore } from "./object_store.ts";
 import type { ReplicaStoreCore, ReplicaStoreOptions } from "./options.ts";
-import type { Placement, VersionAnswer, VersionRequest } from "./store_protocol.ts";
-import type { WriteRefusal } from "./key_requests.ts";
+import type { VersionAnswer, VersionRequest } from "../messages/store_protocol.ts";
+import type { Placement } from "../dynamo/ring/ownership.ts";
+import type { WriteRefusal } from "../dynamo/quorum/answers.ts";
 import type { RecordTrouble } from "./records.ts";
 
 /** The place where the versions of a key are stored: the replica store, or the hints for one node. */

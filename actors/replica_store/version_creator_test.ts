@@ -1,16 +1,16 @@
-import type { Ring } from "../ring_manager/ring.ts";
-import { encodeUtf8 } from "../runtime/bytes.ts";
-import { assert, assertEquals } from "../runtime/testing/assert.ts";
-import { crc32c } from "../runtime/crc32c.ts";
-import type { Dot } from "../objects/version_vector.ts";
-import { decodeSeen, encodeContext } from "../objects/context.ts";
-import { Dots } from "../objects/dots.ts";
+import type { Ring } from "../dynamo/ring/ring.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
+import type { Dot } from "../dynamo/object/version_vector.ts";
+import { decodeSeen, encodeContext } from "../dynamo/object/context.ts";
+import { Dots } from "../dynamo/object/dots.ts";
 import { type CreatorOptions, type KeyStorage, VersionCreator } from "./version_creator.ts";
-import { createVersion as createObject, type StoredObject } from "../objects/object.ts";
-import { decodeObject, encodeObject } from "../objects/codec.ts";
-import type { VersionAnswer, VersionRequest } from "./store_protocol.ts";
-import type { WriteRefusal } from "./key_requests.ts";
-import type { EncodedObject } from "../objects/ids.ts";
+import { createVersion as createObject, type StoredObject } from "../dynamo/object/object.ts";
+import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
+import type { VersionAnswer, VersionRequest } from "../messages/store_protocol.ts";
+import type { WriteRefusal } from "../dynamo/quorum/answers.ts";
+import type { EncodedObject } from "../dynamo/object/ids.ts";
 import { KEY, objectOf, settled, storeStage } from "./testing/store_stage.ts";
 
 /** The dot of the version that `objectOf` creates. */

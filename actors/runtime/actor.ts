@@ -1,6 +1,6 @@
 /** The types for writing an actor: {@link ActorSpec} describes it, and {@link ActorContext} connects it to its node. */
 
-import type { Environment, Log, Timer } from "./environment.ts";
+import type { Environment, Log, Timer } from "../../storage/env/environment.ts";
 import type { Address, Body, Handlers, Kind, Protocol, Ref } from "./messages.ts";
 import type { Tracer } from "./tracing.ts";
 

@@ -7,8 +7,8 @@
  * old ask is hardly ever mistaken for the reply to a new ask.
  */
 
-import type { Clock, Random, Timer } from "./environment.ts";
-import { LIMITS } from "./limits.ts";
+import type { Clock, Random, Timer } from "../../storage/env/environment.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import { type Address, AskError, type AskErrorCode, type AskOptions, type Envelope } from "./messages.ts";
 
 /** A sender that waits for the reply to its message. The sender may be on this node or on another node. */

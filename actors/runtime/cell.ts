@@ -5,9 +5,9 @@
 
 import type { AnyActorSpec } from "./actor.ts";
 import type { Asker, Asks } from "./asks.ts";
-import type { Environment, Log } from "./environment.ts";
+import type { Environment, Log } from "../../storage/env/environment.ts";
 import { type Handler, Instance } from "./instance.ts";
-import { LIMITS } from "./limits.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import { type DeadLetters, Mailbox } from "./mailbox.ts";
 import { type Address, AskError, type Envelope, type TellResult } from "./messages.ts";
 import type { Runnable, Scheduler } from "./scheduler.ts";

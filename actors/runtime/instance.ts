@@ -7,7 +7,7 @@
 import type { ActorContext } from "./actor.ts";
 import type { Asker } from "./asks.ts";
 import type { Cell, Host } from "./cell.ts";
-import type { Log, Timer } from "./environment.ts";
+import type { Log, Timer } from "../../storage/env/environment.ts";
 import type { Address, Protocol, Ref } from "./messages.ts";
 import { ActorRef } from "./ref.ts";
 import { errorMessage } from "./supervisor.ts";

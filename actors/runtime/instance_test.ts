@@ -1,7 +1,7 @@
 import type { ActorContext } from "./actor.ts";
 import type { Strategy } from "./restart_policy.ts";
 import type { SupervisorSpec } from "./supervisor.ts";
-import { assert, assertEquals, assertMatch, assertThrows } from "./testing/assert.ts";
+import { assert, assertEquals, assertMatch, assertThrows } from "../../storage/util/testing/assert.ts";
 import { boom, oneForOne, outcome, puppet, type PuppetProtocol, stage } from "./testing/stage.ts";
 
 const soon = { timeoutMs: 100 };

@@ -6,7 +6,7 @@
  * slot, so that the garbage collector can free the message.
  */
 
-import type { Log } from "./environment.ts";
+import type { Log } from "../../storage/env/environment.ts";
 import type { Address } from "./messages.ts";
 
 const SMALLEST = 16;

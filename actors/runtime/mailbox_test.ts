@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { Mailbox } from "./mailbox.ts";
-import { assertEquals, assertThrows } from "./testing/assert.ts";
+import { assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
 
 /** Run the same random operations on a mailbox and on an array, and compare the results. */
 function behavesLikeAnArray(make: (capacity: number) => Mailbox<number>): void {

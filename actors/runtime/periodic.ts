@@ -1,13 +1,8 @@
-/** Functions that wait, cache a result for a while, or make an actor repeat its work. */
+/** Functions that cache a result for a while, or make an actor repeat its work. */
 
 import type { ActorContext } from "./actor.ts";
-import type { Clock } from "./environment.ts";
+import type { Clock } from "../../storage/env/environment.ts";
 import type { Body, Kind, Protocol } from "./messages.ts";
-
-/** Resolves after a delay. Long work calls this with 0 ms from time to time, so that other tasks can run. */
-export function sleep(clock: Clock, delayMs: number): Promise<void> {
-  return new Promise((resolve) => void clock.after(delayMs, resolve));
-}
 
 /** Wraps `get` in a cache: the returned function reuses the last result until that result is older than `freshMs`. */
 export function cached<T>(clock: Clock, freshMs: number, get: () => Promise<T>): () => Promise<T> {

@@ -1,7 +1,7 @@
-import type { ActorSpec } from "./mod.ts";
+import type { ActorSpec } from "./actor.ts";
 import { periodic } from "./periodic.ts";
 import { AskError } from "./messages.ts";
-import { assertEquals } from "./testing/assert.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { oneForOne, stage } from "./testing/stage.ts";
 
 type WorkerProtocol = { work: [Record<never, never>, void] };

@@ -1,7 +1,7 @@
 import { RemoteAsker } from "./asks.ts";
 import type { Envelope } from "./messages.ts";
 import { ActorSystem } from "./system.ts";
-import { assert, assertEquals, assertThrows } from "./testing/assert.ts";
+import { assert, assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
 import { fake } from "./testing/fake.ts";
 import { oneForOne, outcome, puppet, type PuppetProtocol, type Stage, stage } from "./testing/stage.ts";
 

@@ -8,7 +8,7 @@ import {
   type RestartPolicy,
   type Strategy,
 } from "./restart_policy.ts";
-import { assert, assertEquals, assertThrows } from "./testing/assert.ts";
+import { assert, assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
 
 /**
  * A simple version of {@link decide} with the same rules. It is slow, because it looks at all restarts since the

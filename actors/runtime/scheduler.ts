@@ -14,8 +14,8 @@
  * because reading the real clock costs as much as handling a small message.
  */
 
-import type { Clock, Timer } from "./environment.ts";
-import { LIMITS } from "./limits.ts";
+import type { Clock, Timer } from "../../storage/env/environment.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import { Mailbox } from "./mailbox.ts";
 
 /** An actor that the scheduler can run. */

@@ -13,7 +13,7 @@
  */
 
 import type { AnyActorSpec } from "./actor.ts";
-import type { Environment, Log } from "./environment.ts";
+import type { Environment, Log } from "../../storage/env/environment.ts";
 import { decide, type RestartHistory, type RestartPolicy } from "./restart_policy.ts";
 
 /** Describes a supervisor and its children, which are actors or other supervisors. */

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { decide, type Strategy } from "./restart_policy.ts";
 import { type Child, Supervisor } from "./supervisor.ts";
-import { assert, assertEquals, assertMatch, assertRejects } from "./testing/assert.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { type Fake, fake } from "./testing/fake.ts";
 
 /**

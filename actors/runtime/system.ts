@@ -11,7 +11,7 @@
 import { Asks, RemoteAsker } from "./asks.ts";
 import type { AnyActorSpec } from "./actor.ts";
 import { type ActorStats, Cell, type Host } from "./cell.ts";
-import type { Environment } from "./environment.ts";
+import type { Environment } from "../../storage/env/environment.ts";
 import type { Address, Envelope, Protocol, Ref, TellResult, Transport } from "./messages.ts";
 import { DeadLetters } from "./mailbox.ts";
 import { ActorRef } from "./ref.ts";
@@ -43,7 +43,7 @@ export interface SystemStats {
   readonly asksPending: number;
 }
 
-/** The actors of one node. `mod.ts` has an example. */
+/** The actors of one node. `net/api/actors_mod.ts` has an example. */
 export class ActorSystem {
   /**
    * Resolves when the system has ended. The reason is a text for people: `stopped`, or why the system could not

@@ -1,8 +1,14 @@
-import { LIMITS } from "./limits.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import { Asks } from "./asks.ts";
 import { ActorSystem } from "./system.ts";
 import type { ActorSpec } from "./actor.ts";
-import { assert, assertEquals, assertMatch, assertRejects, assertThrows } from "./testing/assert.ts";
+import {
+  assert,
+  assertEquals,
+  assertMatch,
+  assertRejects,
+  assertThrows,
+} from "../../storage/util/testing/assert.ts";
 import { fake } from "./testing/fake.ts";
 import { boom, oneForOne, outcome, puppet, type PuppetProtocol, stage } from "./testing/stage.ts";
 

@@ -8,9 +8,9 @@
  * tracing.
  */
 
-import { concatBytes, encodeUtf8, fromHex, toHex } from "./bytes.ts";
-import type { Clock } from "./environment.ts";
-import { murmur3 } from "./murmur3.ts";
+import { concatBytes, encodeUtf8, fromHex, toHex } from "../../storage/util/bytes.ts";
+import type { Clock } from "../../storage/env/environment.ts";
+import { murmur3 } from "../../storage/util/murmur3.ts";
 
 /** Byte positions in a trace context: the trace id begins at 0, the id of the parent span at 16, the flags at 24. */
 const PARENT_AT = 16, FLAGS_AT = 24;
@@ -70,7 +70,7 @@ const TRACES_PER_SECOND = 100;
  * @example
  * ```ts
  * import { parseTraceparent, type Traced, Tracer } from "./tracing.ts";
- * import { RealClock } from "./real/clock.ts";
+ * import { RealClock } from "../../storage/env/real/clock.ts";
  * import { assertEquals } from "@std/assert";
  *
  * const tracer = new Tracer({ node: "127.0.0.1:3001", process: "1", clock: new RealClock() });

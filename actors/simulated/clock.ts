@@ -3,7 +3,7 @@
  * run fast or slow. Its wall time may be wrong, and may jump.
  */
 
-import type { Clock, Timer } from "../runtime/environment.ts";
+import type { Clock, Timer } from "../../storage/env/environment.ts";
 import type { Events, Process } from "./events.ts";
 
 /** Wall time when a simulation begins: 1 January 2026. */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { assert, assertEquals } from "../runtime/testing/assert.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { cutsOf, diskFaults } from "./conditions.ts";
 import { type Fault, FAULT_KINDS, FAULTS, MEMBERSHIP } from "./faults.ts";
 import { SimulatedRandom } from "./random.ts";

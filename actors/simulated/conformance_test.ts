@@ -14,9 +14,9 @@ import {
   type Environment,
   NetworkError,
   type NetworkErrorCode,
-} from "../runtime/environment.ts";
-import { realEnvironment } from "../runtime/real/mod.ts";
-import { assert, assertEquals, assertRejects, assertThrows } from "../runtime/testing/assert.ts";
+} from "../../storage/env/environment.ts";
+import { realEnvironment } from "../../net/sockets/real_environment.ts";
+import { assert, assertEquals, assertRejects, assertThrows } from "../../storage/util/testing/assert.ts";
 import { Simulation } from "./simulation.ts";
 
 /** An environment under test, an empty directory and a host name in it, and a way to wait for its promises. */

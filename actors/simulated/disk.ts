@@ -6,10 +6,10 @@
  * and `names.ts`.
  */
 
-import { encodeUtf8 } from "../runtime/bytes.ts";
-import { crc32c } from "../runtime/crc32c.ts";
-import { type Disk, DiskError } from "../runtime/environment.ts";
-import { normalize, parentOf } from "../runtime/tree_disk.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
+import { type Disk, DiskError } from "../../storage/env/environment.ts";
+import { normalize, parentOf } from "../../storage/env/tree_disk.ts";
 import type { Events, Process } from "./events.ts";
 import { SimulatedFile } from "./file.ts";
 import { Names } from "./names.ts";

@@ -1,12 +1,12 @@
 import fc from "fast-check";
-import { type Disk, DiskError, type DiskFile } from "../runtime/environment.ts";
+import { type Disk, DiskError, type DiskFile } from "../../storage/env/environment.ts";
 import {
   assert,
   assertEquals,
   assertNotEquals,
   assertRejects,
   assertThrows,
-} from "../runtime/testing/assert.ts";
+} from "../../storage/util/testing/assert.ts";
 import type { DiskFaults, SimulatedDisk } from "./disk.ts";
 import { type Fate, SimulatedFile } from "./file.ts";
 import { Names } from "./names.ts";

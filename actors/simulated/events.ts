@@ -11,7 +11,7 @@
  * has finished the earlier ones.
  */
 
-import type { Timer } from "../runtime/environment.ts";
+import type { Timer } from "../../storage/env/environment.ts";
 import type { SimulatedRandom } from "./random.ts";
 
 /** One process of a node: from its start until it exits, is killed or loses power. */

@@ -2,7 +2,7 @@
  * The kinds of faults of a simulated cluster. `timetable.ts` chooses them, and `net/cluster/nemesis.ts` causes them.
  */
 
-import { exact, integer, list, oneOf, real, type Shape, ShapeError } from "../runtime/shape.ts";
+import { exact, integer, list, oneOf, real, type Shape, ShapeError } from "../../storage/util/shape.ts";
 
 /** Describes a kind of fault: its effect, and how severe it can be. */
 export type KindFacts = {

@@ -11,7 +11,7 @@
  * part of the changes durable, and later syncs ignore the others.
  */
 
-import { GrowingBytes } from "../runtime/tree_disk.ts";
+import { GrowingBytes } from "../../storage/env/tree_disk.ts";
 import type { SimulatedRandom } from "./random.ts";
 
 /** A disk usually writes whole sectors of this size. */

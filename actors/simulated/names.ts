@@ -8,7 +8,7 @@
  * another is atomic: after a crash it has happened in both or in neither.
  */
 
-import { type Entry as AnyEntry, parentOf, type Tree } from "../runtime/tree_disk.ts";
+import { type Entry as AnyEntry, parentOf, type Tree } from "../../storage/env/tree_disk.ts";
 import type { SimulatedFile } from "./file.ts";
 import type { SimulatedRandom } from "./random.ts";
 

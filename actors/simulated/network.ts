@@ -12,7 +12,7 @@ import {
   type Network,
   NetworkError,
   SIMULATED_DOMAIN,
-} from "../runtime/environment.ts";
+} from "../../storage/env/environment.ts";
 import type { Events, Process } from "./events.ts";
 import { type Lane, type LinkFaults, Links, NO_DETAIL, type SeenMessage } from "./wires.ts";
 import type { SimulatedRandom } from "./random.ts";

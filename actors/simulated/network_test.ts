@@ -1,13 +1,13 @@
 import fc from "fast-check";
-import type { Connection, Environment, Listener } from "../runtime/environment.ts";
-import { NetworkError } from "../runtime/environment.ts";
+import type { Connection, Environment, Listener } from "../../storage/env/environment.ts";
+import { NetworkError } from "../../storage/env/environment.ts";
 import {
   assert,
   assertEquals,
   assertNotEquals,
   assertRejects,
   assertThrows,
-} from "../runtime/testing/assert.ts";
+} from "../../storage/util/testing/assert.ts";
 import type { LinkFaults } from "./wires.ts";
 import { Simulation } from "./simulation.ts";
 

@@ -1,7 +1,13 @@
 /** The simulated disk as one process uses it. */
 
-import { type Disk, DiskError, type DiskFile, type DiskSpace, type Lock } from "../runtime/environment.ts";
-import { TreeDisk } from "../runtime/tree_disk.ts";
+import {
+  type Disk,
+  DiskError,
+  type DiskFile,
+  type DiskSpace,
+  type Lock,
+} from "../../storage/env/environment.ts";
+import { TreeDisk } from "../../storage/env/tree_disk.ts";
 import type { DiskFaults } from "./disk.ts";
 import type { Events, Process } from "./events.ts";
 import { SimulatedFile } from "./file.ts";

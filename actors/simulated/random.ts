@@ -7,9 +7,9 @@
  * Pseudorandom Number Generators", 2021).
  */
 
-import { encodeUtf8 } from "../runtime/bytes.ts";
-import type { Random } from "../runtime/environment.ts";
-import { murmur3 } from "../runtime/murmur3.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import type { Random } from "../../storage/env/environment.ts";
+import { murmur3 } from "../../storage/util/murmur3.ts";
 
 /** A deterministic stream of random numbers. */
 export class SimulatedRandom implements Random {

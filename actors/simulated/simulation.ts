@@ -12,9 +12,9 @@
  * outside its Environment, because then real time would affect the run.
  */
 
-import { createLog } from "../runtime/create_log.ts";
-import type { Environment, LogFields } from "../runtime/environment.ts";
-import { macrotask } from "../runtime/real/clock.ts";
+import { createLog } from "../../storage/env/create_log.ts";
+import type { Environment, LogFields } from "../../storage/env/environment.ts";
+import { macrotask } from "../../storage/env/real/clock.ts";
 import { SimulatedClock } from "./clock.ts";
 import { DiskFaults, SimulatedDisk } from "./disk.ts";
 import { Events, Process } from "./events.ts";

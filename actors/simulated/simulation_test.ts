@@ -5,7 +5,7 @@ import {
   assertNotEquals,
   assertRejects,
   assertThrows,
-} from "../runtime/testing/assert.ts";
+} from "../../storage/util/testing/assert.ts";
 import { Events } from "./events.ts";
 import type { SeenMessage } from "./wires.ts";
 import { type LogLine, Simulation } from "./simulation.ts";

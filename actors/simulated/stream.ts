@@ -5,8 +5,8 @@
  * write waits while the peer has not read enough of the earlier bytes.
  */
 
-import { crc32c } from "../runtime/crc32c.ts";
-import { type Connection, type Endpoint, NetworkError } from "../runtime/environment.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
+import { type Connection, type Endpoint, NetworkError } from "../../storage/env/environment.ts";
 import type { Events, Process } from "./events.ts";
 import type { Detail, Lane, Links, Travelling } from "./wires.ts";
 

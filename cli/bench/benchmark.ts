@@ -1,11 +1,11 @@
 /** Runs workloads on a cluster: writes keys, sends requests for them, and removes the keys. */
 
-import type { Environment } from "../../actors/runtime/environment.ts";
-import { formatAddress } from "../../actors/runtime/address.ts";
-import { type Context, EXIT } from "../command.ts";
-import { inOrder } from "../in_order.ts";
-import { connectTo, isRequestFailure } from "../node_client.ts";
-import { Progress } from "../progress.ts";
+import type { Environment } from "../../storage/env/environment.ts";
+import { formatAddress } from "../../storage/env/address.ts";
+import { type Context, EXIT } from "../common/command.ts";
+import { inOrder } from "../common/in_order.ts";
+import { connectTo, isRequestFailure } from "../common/node_client.ts";
+import { Progress } from "../common/progress.ts";
 import { Records } from "./workload_records.ts";
 import { type Measured, measuredOf, type Report } from "./report.ts";
 import { Streams } from "./streams.ts";

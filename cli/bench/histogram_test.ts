@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { Histogram } from "./histogram.ts";
 
 Deno.test("histogram: quantiles differ from those of a sorted list by at most one part in 1,000", () => {

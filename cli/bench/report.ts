@@ -1,4 +1,4 @@
-import { counted, type Paint, table } from "../paint.ts";
+import { counted, type Paint, table } from "../common/paint.ts";
 import type { Outcomes } from "./streams.ts";
 import { type Letter, WORKLOADS } from "./workloads.ts";
 

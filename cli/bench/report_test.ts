@@ -1,5 +1,5 @@
-import { assertEquals } from "../../actors/runtime/testing/assert.ts";
-import { paint } from "../paint.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
+import { paint } from "../common/paint.ts";
 import { measuredOf, type Report, reportInWords } from "./report.ts";
 import { Histogram } from "./histogram.ts";
 

@@ -9,7 +9,7 @@
  * at that time, the request is late, and its latency counts from the time at which it was due.
  */
 
-import type { Clock } from "../../actors/runtime/environment.ts";
+import type { Clock } from "../../storage/env/environment.ts";
 import { Histogram } from "./histogram.ts";
 
 /** After a failure, a stream waits for this long, so that it does not flood an overloaded cluster with requests. */

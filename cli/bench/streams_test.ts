@@ -1,4 +1,4 @@
-import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { FakeClock } from "../../actors/runtime/testing/fake.ts";
 import { type Ended, type Send, Streams } from "./streams.ts";
 

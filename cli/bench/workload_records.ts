@@ -1,4 +1,4 @@
-import type { Random } from "../../actors/runtime/environment.ts";
+import type { Random } from "../../storage/env/environment.ts";
 import { zipf } from "./zipf.ts";
 
 const KEY_DIGITS = 9;

@@ -3,9 +3,9 @@
  * "Benchmarking cloud serving systems with YCSB", SoCC 2010). Workload F came later, with the YCSB program.
  */
 
-import { partitionOf } from "../../actors/ring_manager/ring.ts";
-import type { Random } from "../../actors/runtime/environment.ts";
-import { isRequestFailure, type NodeClient } from "../node_client.ts";
+import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
+import type { Random } from "../../storage/env/environment.ts";
+import { isRequestFailure, type NodeClient } from "../common/node_client.ts";
 import type { Records } from "./workload_records.ts";
 import type { Send } from "./streams.ts";
 

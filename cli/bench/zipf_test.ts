@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { assert } from "../../actors/runtime/testing/assert.ts";
+import { assert } from "../../storage/util/testing/assert.ts";
 import { zipf } from "./zipf.ts";
 
 const DRAWS = 20_000;

@@ -4,15 +4,14 @@
  * a key together contain all acknowledged writes of that key.
  */
 
-import { shellWord } from "../../actors/runtime/shell_word.ts";
-import type { BackupOutcome } from "../../actors/operator/backups.ts";
-import type { RingView } from "../../actors/operator/operator_protocol.ts";
-import { command, type Context, EXIT, JSON_FLAG, show, WHERE } from "../command.ts";
-import { toggled } from "../flags.ts";
-import { sleep } from "../local_node.ts";
-import { accepted, connectTo, isRequestFailure, messageOf, type NodeClient } from "../node_client.ts";
-import { counted, type Paint, size, table } from "../paint.ts";
-import { Progress } from "../progress.ts";
+import { shellWord } from "../../storage/util/shell_word.ts";
+import type { BackupOutcome, RingView } from "../../actors/messages/operator_protocol.ts";
+import { command, type Context, EXIT, JSON_FLAG, show, WHERE } from "../common/command.ts";
+import { toggled } from "../common/flags.ts";
+import { sleep } from "../common/local_node.ts";
+import { accepted, connectTo, isRequestFailure, messageOf, type NodeClient } from "../common/node_client.ts";
+import { counted, type Paint, size, table } from "../common/paint.ts";
+import { Progress } from "../common/progress.ts";
 
 export const backup = command({
   name: "backup",

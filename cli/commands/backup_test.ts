@@ -1,11 +1,11 @@
 /** Tests of `denamo backup` and `denamo restore` with real nodes. */
 
-import { removeDirectory, temporaryDirectory } from "../../actors/runtime/real/mod.ts";
-import { assert, assertEquals, assertMatch, assertRejects } from "../../actors/runtime/testing/assert.ts";
+import { removeDirectory, temporaryDirectory } from "../../net/sockets/real_environment.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../net/client/client.ts";
-import { Node } from "../../net/node.ts";
-import { type EngineName, ENGINES } from "../../storage/engines.ts";
-import type { NodeClient } from "../node_client.ts";
+import { Node } from "../../net/server/node.ts";
+import { type EngineName, ENGINES } from "../../storage/engine/engines.ts";
+import type { NodeClient } from "../common/node_client.ts";
 import { run } from "../run.ts";
 import { World } from "../testing/world.ts";
 

@@ -1,9 +1,9 @@
-import { LIMITS } from "../../actors/runtime/limits.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import { reportInWords } from "../bench/report.ts";
 import { type Letter, WORKLOADS } from "../bench/workloads.ts";
-import { command, EXIT, JSON_FLAG, show, WHERE } from "../command.ts";
-import { defaulted, optional, toggled } from "../flags.ts";
-import * as kind from "../kinds.ts";
+import { command, EXIT, JSON_FLAG, show, WHERE } from "../common/command.ts";
+import { defaulted, optional, toggled } from "../common/flags.ts";
+import * as kind from "../common/kinds.ts";
 
 const LETTERS = Object.keys(WORKLOADS) as Letter[];
 

@@ -1,6 +1,6 @@
-import { assert, assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
-import type { Environment } from "../../actors/runtime/environment.ts";
-import { RealRandom } from "../../actors/runtime/real/random.ts";
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
+import type { Environment } from "../../storage/env/environment.ts";
+import { RealRandom } from "../../storage/env/real/random.ts";
 import { FakeClock } from "../../actors/runtime/testing/fake.ts";
 import type { Report } from "../bench/report.ts";
 import { run } from "../run.ts";

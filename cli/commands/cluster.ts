@@ -1,10 +1,10 @@
-import { command, CommandError, type Context, EXIT } from "../command.ts";
-import { shellWord } from "../../actors/runtime/shell_word.ts";
-import { FIELDS } from "../config.ts";
-import { defaulted, optional } from "../flags.ts";
-import * as kind from "../kinds.ts";
-import { freePorts, invocation, type LocalNode, settled, startNumbered } from "../local_node.ts";
-import { type Paint, paint } from "../paint.ts";
+import { command, CommandError, type Context, EXIT } from "../common/command.ts";
+import { shellWord } from "../../storage/util/shell_word.ts";
+import { FIELDS } from "../common/config.ts";
+import { defaulted, optional } from "../common/flags.ts";
+import * as kind from "../common/kinds.ts";
+import { freePorts, invocation, type LocalNode, settled, startNumbered } from "../common/local_node.ts";
+import { type Paint, paint } from "../common/paint.ts";
 
 const NODE_PORT = 3001;
 /** The first port for Redis clients. Redis itself uses 6379. */
@@ -99,7 +99,7 @@ export const cluster = command({
 
 /** Remove the cluster's data directory, unless a node that the user started by hand still runs in a subdirectory. */
 async function remove(directory: string, { environment, terminal }: Context): Promise<void> {
-  const { isInUse } = await import("../stopped_nodes.ts");
+  const { isInUse } = await import("../common/stopped_nodes.ts");
   const { disk } = await environment();
   if ([...Deno.readDirSync(directory)].some(({ name }) => isInUse(`${directory}/${name}`, disk))) {
     terminal.err(`denamo cluster: another node still uses ${directory}, so its data are kept\n`);

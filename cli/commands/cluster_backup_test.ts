@@ -1,4 +1,4 @@
-import { assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { combine, type Part } from "./backup.ts";
 
 const [A, B, C, D] = ["a", "b", "c", "d"] as const;

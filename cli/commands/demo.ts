@@ -1,10 +1,10 @@
-import { command, CommandError, type Context, EXIT } from "../command.ts";
-import { defaulted, toggled } from "../flags.ts";
-import * as kind from "../kinds.ts";
-import { Load, type Tally } from "../load.ts";
-import { freePorts, type LocalNode, settled, sleep, startNumbered } from "../local_node.ts";
-import type { NodeClient } from "../node_client.ts";
-import { type Paint, paint } from "../paint.ts";
+import { command, CommandError, type Context, EXIT } from "../common/command.ts";
+import { defaulted, toggled } from "../common/flags.ts";
+import * as kind from "../common/kinds.ts";
+import { Load, type Tally } from "../common/load.ts";
+import { freePorts, type LocalNode, settled, sleep, startNumbered } from "../common/local_node.ts";
+import type { NodeClient } from "../common/node_client.ts";
+import { type Paint, paint } from "../common/paint.ts";
 import { shownFound } from "./key_commands.ts";
 
 export const demo = command({

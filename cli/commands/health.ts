@@ -1,14 +1,14 @@
 /** The command `denamo health`. Other commands also use this file's functions to describe a node's problems. */
 
-import { flagsFor } from "../../actors/operator/advice.ts";
-import type { Problem, Verdict } from "../../actors/operator/verdict.ts";
-import { formatAddress } from "../../actors/runtime/address.ts";
-import { answer, command, EXIT, JSON_FLAG, WHERE } from "../command.ts";
-import { defaulted, toggled } from "../flags.ts";
-import * as kind from "../kinds.ts";
-import { typed } from "../local_node.ts";
-import { connectTo, isRequestFailure, NOT_ASKED } from "../node_client.ts";
-import { counted, duration, type Paint, width, wrap } from "../paint.ts";
+import { flagsFor } from "../../actors/admin/advice.ts";
+import type { Problem, Verdict } from "../../actors/messages/verdict.ts";
+import { formatAddress } from "../../storage/env/address.ts";
+import { answer, command, EXIT, JSON_FLAG, WHERE } from "../common/command.ts";
+import { defaulted, toggled } from "../common/flags.ts";
+import * as kind from "../common/kinds.ts";
+import { typed } from "../common/local_node.ts";
+import { connectTo, isRequestFailure, NOT_ASKED } from "../common/node_client.ts";
+import { counted, duration, type Paint, width, wrap } from "../common/paint.ts";
 
 export const VERDICT_EXIT =
   "Exits 0 while requests are served, 5 when requests fail, 6 when the node does not answer.";

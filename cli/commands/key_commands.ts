@@ -1,12 +1,12 @@
-import { LIMITS } from "../../actors/runtime/limits.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import type { GetOptions, PutOptions } from "../../net/client/client_options.ts";
 import type { GetResult, Written } from "../../net/client/found.ts";
-import { answer, command, CommandError, type Context, EXIT, given, WHERE } from "../command.ts";
-import { optional, required, toggled, type Values } from "../flags.ts";
-import * as kind from "../kinds.ts";
-import { connectTo, type NodeClient } from "../node_client.ts";
-import { TRACE, traced } from "../trace.ts";
-import { shownBytes } from "../../net/shown_bytes.ts";
+import { answer, command, CommandError, type Context, EXIT, given, WHERE } from "../common/command.ts";
+import { optional, required, toggled, type Values } from "../common/flags.ts";
+import * as kind from "../common/kinds.ts";
+import { connectTo, type NodeClient } from "../common/node_client.ts";
+import { TRACE, traced } from "../common/trace.ts";
+import { shownBytes } from "../../storage/util/shown_bytes.ts";
 
 const REQUEST = {
   ...WHERE,

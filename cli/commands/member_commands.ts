@@ -1,13 +1,13 @@
-import { zoneAndWeight } from "../../actors/operator/member_settings.ts";
-import type { MovesView, Preview, PreviewRequest } from "../../actors/operator/operator_protocol.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
-import { answer, command, type Context, show, WHERE } from "../command.ts";
-import { required, toggled } from "../flags.ts";
-import * as kind from "../kinds.ts";
-import { sleep } from "../local_node.ts";
-import { accepted, connectTo, type NodeClient, refusal } from "../node_client.ts";
-import { brief, counted, duration, size } from "../paint.ts";
-import { Progress } from "../progress.ts";
+import { zoneAndWeight } from "../../actors/admin/member_settings.ts";
+import type { MovesView, Preview, PreviewRequest } from "../../actors/messages/operator_protocol.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { answer, command, type Context, show, WHERE } from "../common/command.ts";
+import { required, toggled } from "../common/flags.ts";
+import * as kind from "../common/kinds.ts";
+import { sleep } from "../common/local_node.ts";
+import { accepted, connectTo, type NodeClient, refusal } from "../common/node_client.ts";
+import { brief, counted, duration, size } from "../common/paint.ts";
+import { Progress } from "../common/progress.ts";
 
 const CHANGE = {
   plan: toggled("Show what would move, and which problems that would cause; change nothing"),

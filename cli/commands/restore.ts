@@ -1,11 +1,11 @@
 import type { Restoration } from "../../actors/node/offline/restore.ts";
-import { machineOf, replaceAt, restoreVotes, split } from "../../actors/operator/advice.ts";
-import { serverCommand, trialFlags } from "../../actors/operator/server_command.ts";
-import { command, CommandError, EXIT, JSON_FLAG, show } from "../command.ts";
-import { FIELDS } from "../config.ts";
-import { toggled } from "../flags.ts";
-import { typed } from "../local_node.ts";
-import { counted, type Paint } from "../paint.ts";
+import { machineOf, replaceAt, restoreVotes, split } from "../../actors/admin/advice.ts";
+import { serverCommand, trialFlags } from "../../actors/admin/server_command.ts";
+import { command, CommandError, EXIT, JSON_FLAG, show } from "../common/command.ts";
+import { FIELDS } from "../common/config.ts";
+import { toggled } from "../common/flags.ts";
+import { typed } from "../common/local_node.ts";
+import { counted, type Paint } from "../common/paint.ts";
 import { onFiles, showDamage } from "./storage.ts";
 
 type Restored = Restoration & { readonly path: string };

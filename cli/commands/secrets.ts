@@ -1,7 +1,7 @@
-import type { Signed } from "../certificates.ts";
-import { command, CommandError, EXIT } from "../command.ts";
-import { defaulted } from "../flags.ts";
-import * as kind from "../kinds.ts";
+import type { Signed } from "../common/certificates.ts";
+import { command, CommandError, EXIT } from "../common/command.ts";
+import { defaulted } from "../common/flags.ts";
+import * as kind from "../common/kinds.ts";
 
 const SECRET_BYTES = 32;
 
@@ -47,7 +47,7 @@ export const certificateNew = command({
     }
     const { join } = await import("node:path");
     const at = (file: string) => join(directory, file);
-    const { newAuthority, signedBy } = await import("../certificates.ts");
+    const { newAuthority, signedBy } = await import("../common/certificates.ts");
     const write = (name: string, { key, certificate }: Signed) => {
       terminal.writeSecret(at(`${name}.key`), key);
       terminal.writeSecret(at(`${name}.pem`), certificate);

@@ -1,14 +1,14 @@
 import { JAEGER } from "../../net/http/trace_export.ts";
-import type { NodeOptions } from "../../net/node.ts";
+import type { NodeOptions } from "../../net/server/node.ts";
 import { hostProblem, respProblem, secretProblem } from "../../actors/node/options.ts";
-import { shellWord } from "../../actors/runtime/shell_word.ts";
-import { formatAddress } from "../../actors/runtime/address.ts";
-import { command, CommandError, type Context, EXIT, given, reasonOf } from "../command.ts";
-import * as settings from "../config.ts";
-import { optional, toggled } from "../flags.ts";
-import { followKeys, type NodeKeys, nodeKeysFrom } from "../keys.ts";
-import * as kind from "../kinds.ts";
-import { typed } from "../local_node.ts";
+import { shellWord } from "../../storage/util/shell_word.ts";
+import { formatAddress } from "../../storage/env/address.ts";
+import { command, CommandError, type Context, EXIT, given, reasonOf } from "../common/command.ts";
+import * as settings from "../common/config.ts";
+import { optional, toggled } from "../common/flags.ts";
+import { followKeys, type NodeKeys, nodeKeysFrom } from "../common/keys.ts";
+import * as kind from "../common/kinds.ts";
+import { typed } from "../common/local_node.ts";
 
 export const server = command({
   name: "server",
@@ -54,7 +54,7 @@ export const server = command({
       if (founds && !await isNew(config, context)) say(FOUNDS);
     };
 
-    const { absolutePath } = await import("../../actors/runtime/real/process.ts");
+    const { absolutePath } = await import("../../storage/env/real/process.ts");
     const options = { ...nodeOptions(config), ...keys, flags: settings.changedFlags(config, absolutePath) };
     const input = flags["stop-with-input"] === true ? [terminal.readInput()] : [];
     const stopped = Promise.race([signalled, ...input]).then(() => {});
@@ -72,7 +72,7 @@ export const server = command({
     const end = await Promise.race([stopped, node.terminated]);
     unfollow();
     if (!end) return await node.stop();
-    const { LEFT, REMOVED } = await import("../../net/node.ts");
+    const { LEFT, REMOVED } = await import("../../net/server/node.ts");
     if (end.reason === LEFT) say(end.reason);
     else throw new CommandError(end.reason === REMOVED ? end.reason : `the node has stopped: ${end.reason}`);
   },
@@ -146,7 +146,7 @@ async function wrongDirectory(
 ): Promise<string | null> {
   if (config["storage.path"] !== undefined || !config["storage.persist"]) return null;
   const directory = settings.dataDirectory(config);
-  const { stoppedBeside } = await import("../stopped_nodes.ts");
+  const { stoppedBeside } = await import("../common/stopped_nodes.ts");
   const stopped = stoppedBeside(directory, (await context.environment()).disk);
   const [first] = stopped;
   if (first === undefined) return null;

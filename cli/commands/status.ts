@@ -1,14 +1,14 @@
-import type { HintStoreStatus } from "../../actors/handoff/handoff_protocol.ts";
-import type { NodeStatus } from "../../actors/operator/operator_protocol.ts";
-import type { BudgetStatus } from "../../actors/repair/budget.ts";
-import { COLLECTOR_CORE } from "../../actors/repair/collection_core.ts";
-import type { EngineStats } from "../../storage/engine.ts";
-import { command, JSON_FLAG, show, WHERE } from "../command.ts";
-import { MIB } from "../config.ts";
-import { optional, toggled } from "../flags.ts";
-import * as kind from "../kinds.ts";
-import { connectTo } from "../node_client.ts";
-import { brief, counted, duration, type Paint, size, table } from "../paint.ts";
+import type { HintStoreStatus } from "../../actors/messages/handoff_protocol.ts";
+import type { NodeStatus } from "../../actors/messages/operator_protocol.ts";
+import type { BudgetStatus } from "../../actors/runtime/budget.ts";
+import { COLLECTOR_CORE } from "../../actors/messages/collection_core.ts";
+import type { EngineStats } from "../../storage/engine/engine.ts";
+import { command, JSON_FLAG, show, WHERE } from "../common/command.ts";
+import { MIB } from "../common/config.ts";
+import { optional, toggled } from "../common/flags.ts";
+import * as kind from "../common/kinds.ts";
+import { connectTo } from "../common/node_client.ts";
+import { brief, counted, duration, type Paint, size, table } from "../common/paint.ts";
 import { exitCodeOf, showVerdict, VERDICT_EXIT } from "./health.ts";
 import { movesInWords } from "./member_commands.ts";
 

@@ -1,15 +1,15 @@
 import type { Compactions, DirectorySummary, Verification } from "../../actors/node/offline/inspect.ts";
 import type { DumpedKey } from "../../actors/node/offline/dump.ts";
-import type { Sibling } from "../../actors/objects/object.ts";
-import { ITEM_TYPES, readStoredKey } from "../../actors/objects/stored_key.ts";
-import { DiskError, type Environment } from "../../actors/runtime/environment.ts";
-import { type Damage, EngineError } from "../../storage/engine.ts";
-import { command, CommandError, type Context, EXIT, JSON_FLAG, show, wantsJson } from "../command.ts";
-import { optional } from "../flags.ts";
-import * as kind from "../kinds.ts";
-import { brief, counted, type Paint, paint, size } from "../paint.ts";
-import { Progress } from "../progress.ts";
-import { shownBytes } from "../../net/shown_bytes.ts";
+import type { Sibling } from "../../actors/dynamo/object/object.ts";
+import { ITEM_TYPES, readStoredKey } from "../../actors/dynamo/object/stored_key.ts";
+import { DiskError, type Environment } from "../../storage/env/environment.ts";
+import { type Damage, EngineError } from "../../storage/engine/engine.ts";
+import { command, CommandError, type Context, EXIT, JSON_FLAG, show, wantsJson } from "../common/command.ts";
+import { optional } from "../common/flags.ts";
+import * as kind from "../common/kinds.ts";
+import { brief, counted, type Paint, paint, size } from "../common/paint.ts";
+import { Progress } from "../common/progress.ts";
+import { shownBytes } from "../../storage/util/shown_bytes.ts";
 import { disk } from "./status.ts";
 
 type OnProgress = (fraction: number) => void;

@@ -1,12 +1,12 @@
 /** Tests of the `storage` commands, on data directories that a real node has written. */
 
-import { crc32c } from "../../actors/runtime/crc32c.ts";
-import { removeDirectory, temporaryDirectory } from "../../actors/runtime/real/mod.ts";
-import { assert, assertEquals, assertMatch, assertNotEquals } from "../../actors/runtime/testing/assert.ts";
-import { realEnvironment } from "../../actors/runtime/real/mod.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
+import { removeDirectory, temporaryDirectory } from "../../net/sockets/real_environment.ts";
+import { assert, assertEquals, assertMatch, assertNotEquals } from "../../storage/util/testing/assert.ts";
+import { realEnvironment } from "../../net/sockets/real_environment.ts";
 import { Client } from "../../net/client/client.ts";
-import { Node } from "../../net/node.ts";
-import { ENGINES, storeDirectory } from "../../storage/engines.ts";
+import { Node } from "../../net/server/node.ts";
+import { ENGINES, storeDirectory } from "../../storage/engine/engines.ts";
 import { openEngine } from "../../storage/open.ts";
 import { run } from "../run.ts";
 import { World, type WorldOptions } from "../testing/world.ts";

@@ -1,19 +1,28 @@
 /** `denamo export` and `import`. Unlike a backup, an exported file fits any cluster, and other programs can read it. */
 
-import { partitionOf } from "../../actors/ring_manager/ring.ts";
-import { ITEM_TYPES, type ItemType } from "../../actors/objects/stored_key.ts";
-import { equalBytes } from "../../actors/runtime/bytes.ts";
-import type { Clock } from "../../actors/runtime/environment.ts";
-import { sleep } from "../../actors/runtime/periodic.ts";
+import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
+import { ITEM_TYPES, type ItemType } from "../../actors/dynamo/object/stored_key.ts";
+import { equalBytes } from "../../storage/util/bytes.ts";
+import type { Clock } from "../../storage/env/environment.ts";
+import { sleep } from "../../storage/env/sleep.ts";
 import type { GetResult } from "../../net/client/found.ts";
-import { command, CommandError, type Context, EXIT, JSON_FLAG, reasonOf, show, WHERE } from "../command.ts";
-import { type ExportedKey, type ExportedName, lineOf, readLine } from "../exported.ts";
-import { defaulted, optional } from "../flags.ts";
-import { inOrder } from "../in_order.ts";
-import * as kind from "../kinds.ts";
-import { connectTo, isRequestFailure, type NodeClient } from "../node_client.ts";
-import { counted, size } from "../paint.ts";
-import { Progress } from "../progress.ts";
+import {
+  command,
+  CommandError,
+  type Context,
+  EXIT,
+  JSON_FLAG,
+  reasonOf,
+  show,
+  WHERE,
+} from "../common/command.ts";
+import { type ExportedKey, type ExportedName, lineOf, readLine } from "../common/exported.ts";
+import { defaulted, optional } from "../common/flags.ts";
+import { inOrder } from "../common/in_order.ts";
+import * as kind from "../common/kinds.ts";
+import { connectTo, isRequestFailure, type NodeClient } from "../common/node_client.ts";
+import { counted, size } from "../common/paint.ts";
+import { Progress } from "../common/progress.ts";
 
 const MOST_AT_ONCE = 32;
 /** A line counts as one more request for each this many characters, so that few large requests run at once. */

@@ -1,16 +1,16 @@
 /** Tests of `denamo export` and `denamo import`. */
 
-import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
-import { removeDirectory, temporaryDirectory } from "../../actors/runtime/real/mod.ts";
-import { assert, assertEquals, assertMatch, assertThrows } from "../../actors/runtime/testing/assert.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { removeDirectory, temporaryDirectory } from "../../net/sockets/real_environment.ts";
+import { assert, assertEquals, assertMatch, assertThrows } from "../../storage/util/testing/assert.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import { Client } from "../../net/client/client.ts";
 import { GetResult } from "../../net/client/found.ts";
-import { Node } from "../../net/node.ts";
-import { lineOf } from "../exported.ts";
-import type { NodeClient } from "../node_client.ts";
+import { Node } from "../../net/server/node.ts";
+import { lineOf } from "../common/exported.ts";
+import type { NodeClient } from "../common/node_client.ts";
 import { run } from "../run.ts";
-import { RealTerminal } from "../terminal.ts";
+import { RealTerminal } from "../common/terminal.ts";
 import { Refused, World, type WorldOptions } from "../testing/world.ts";
 
 /** A world whose commands use real nodes and real files. */

@@ -1,10 +1,19 @@
-import type { AccessStatus, UserChange } from "../../actors/access/access_protocol.ts";
-import { ROLES } from "../../actors/access/users.ts";
-import { answer, command, CommandError, type Context, EXIT, JSON_FLAG, show, WHERE } from "../command.ts";
-import { defaulted, optional, type Values } from "../flags.ts";
-import * as kind from "../kinds.ts";
-import { accepted, connectTo, isRequestFailure } from "../node_client.ts";
-import { type Paint, table } from "../paint.ts";
+import type { AccessStatus, UserChange } from "../../actors/messages/access_protocol.ts";
+import { ROLES } from "../../actors/messages/users.ts";
+import {
+  answer,
+  command,
+  CommandError,
+  type Context,
+  EXIT,
+  JSON_FLAG,
+  show,
+  WHERE,
+} from "../common/command.ts";
+import { defaulted, optional, type Values } from "../common/flags.ts";
+import * as kind from "../common/kinds.ts";
+import { accepted, connectTo, isRequestFailure } from "../common/node_client.ts";
+import { type Paint, table } from "../common/paint.ts";
 import { asOf } from "./status.ts";
 
 /** Options of requests that change a user. The timeout is long, because several members have to answer. */

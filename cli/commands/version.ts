@@ -1,7 +1,7 @@
 import configuration from "../../deno.json" with { type: "json" };
-import { answer, command, JSON_FLAG } from "../command.ts";
-import { toggled } from "../flags.ts";
-import { paint, table } from "../paint.ts";
+import { answer, command, JSON_FLAG } from "../common/command.ts";
+import { toggled } from "../common/flags.ts";
+import { paint, table } from "../common/paint.ts";
 
 /** The licences of the runtime and of the packages in the program. A test compares the list with the packages. */
 export const LICENCES: Readonly<Record<string, string>> = {

@@ -1,4 +1,4 @@
-import { assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { run } from "../run.ts";
 import { World } from "../testing/world.ts";
 import { commitOf, LICENCES } from "./version.ts";

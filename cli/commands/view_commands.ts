@@ -1,11 +1,11 @@
-import type { Explanation, ReplicaExplanation } from "../../actors/operator/explain_answer.ts";
-import type { ClusterState, MemberState, RingView } from "../../actors/operator/operator_protocol.ts";
-import type { Verdict } from "../../actors/operator/verdict.ts";
-import { command, JSON_FLAG, show, WHERE } from "../command.ts";
-import { defaulted, required } from "../flags.ts";
-import * as kind from "../kinds.ts";
-import { connectTo } from "../node_client.ts";
-import { bar, brief, duration, type Paint, size, table } from "../paint.ts";
+import type { Explanation, ReplicaExplanation } from "../../actors/messages/explain_answer.ts";
+import type { ClusterState, MemberState, RingView } from "../../actors/messages/operator_protocol.ts";
+import type { Verdict } from "../../actors/messages/verdict.ts";
+import { command, JSON_FLAG, show, WHERE } from "../common/command.ts";
+import { defaulted, required } from "../common/flags.ts";
+import * as kind from "../common/kinds.ts";
+import { connectTo } from "../common/node_client.ts";
+import { bar, brief, duration, type Paint, size, table } from "../common/paint.ts";
 import { exitCodeOf, showVerdict, VERDICT_EXIT } from "./health.ts";
 
 export const clusterState = command({

@@ -1,7 +1,7 @@
-import { assert, assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
-import type { Explanation } from "../../actors/operator/explain_answer.ts";
-import type { RingView } from "../../actors/operator/operator_protocol.ts";
-import { paint, width } from "../paint.ts";
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
+import type { Explanation } from "../../actors/messages/explain_answer.ts";
+import type { RingView } from "../../actors/messages/operator_protocol.ts";
+import { paint, width } from "../common/paint.ts";
 import { run } from "../run.ts";
 import { MEMBERS as members, STATE, STATUS, WELL } from "../testing/states.ts";
 import { World } from "../testing/world.ts";

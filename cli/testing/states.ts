@@ -1,8 +1,8 @@
 /** The state of a small cluster, for tests of the commands that show it. */
 
-import type { Overview } from "../../actors/operator/overview.ts";
-import type { ClusterState, NodeStatus } from "../../actors/operator/operator_protocol.ts";
-import type { Verdict } from "../../actors/operator/verdict.ts";
+import type { Overview } from "../../actors/messages/overview.ts";
+import type { ClusterState, NodeStatus } from "../../actors/messages/operator_protocol.ts";
+import type { Verdict } from "../../actors/messages/verdict.ts";
 
 /** Three members. */
 export const MEMBERS = [1, 2, 3].map((index) => ({

@@ -1,15 +1,15 @@
 /** A terminal and a node for tests of commands. Output is recorded, and requests are answered from a `Map`. */
 
-import type { Environment } from "../../actors/runtime/environment.ts";
-import { realEnvironment } from "../../actors/runtime/real/mod.ts";
-import { crc32c } from "../../actors/runtime/crc32c.ts";
+import type { Environment } from "../../storage/env/environment.ts";
+import { realEnvironment } from "../../net/sockets/real_environment.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
 import type { Bytes } from "../../net/client/client_options.ts";
 import { GetResult } from "../../net/client/found.ts";
-import type { NodeOptions } from "../../net/node.ts";
-import type { Context, RunningNode } from "../command.ts";
-import type { NodeClient } from "../node_client.ts";
-import type { Terminal } from "../terminal.ts";
-import { Lines, type NewFile } from "../text_files.ts";
+import type { NodeOptions } from "../../net/server/node.ts";
+import type { Context, RunningNode } from "../common/command.ts";
+import type { NodeClient } from "../common/node_client.ts";
+import type { Terminal } from "../common/terminal.ts";
+import { Lines, type NewFile } from "../common/text_files.ts";
 
 /** Options of a {@link World}. */
 export interface WorldOptions {

@@ -1,8 +1,8 @@
 /** The two displays of `denamo watch`: a full-screen page, and plain output that is printed line by line. */
 
-import type { Clock } from "../../actors/runtime/environment.ts";
-import { paint } from "../paint.ts";
-import type { Terminal } from "../terminal.ts";
+import type { Clock } from "../../storage/env/environment.ts";
+import { paint } from "../common/paint.ts";
+import type { Terminal } from "../common/terminal.ts";
 import type { Look, Observer } from "./observer.ts";
 import { drawPage, lineOf, timeOf } from "./page.ts";
 

@@ -1,12 +1,12 @@
 /** Asks a member for an overview of the cluster, again and again. If it does not answer, other members are asked. */
 
-import { History, type News } from "../../actors/operator/recent_news.ts";
-import { messageOf, type Overview } from "../../actors/operator/overview.ts";
-import type { MovesView } from "../../actors/operator/operator_protocol.ts";
-import type { Clock } from "../../actors/runtime/environment.ts";
-import { sleep } from "../../actors/runtime/periodic.ts";
-import type { Context } from "../command.ts";
-import { isRequestFailure, type NodeClient } from "../node_client.ts";
+import { History, type News } from "../../actors/admin/recent_news.ts";
+import { messageOf, type Overview } from "../../actors/messages/overview.ts";
+import type { MovesView } from "../../actors/messages/operator_protocol.ts";
+import type { Clock } from "../../storage/env/environment.ts";
+import { sleep } from "../../storage/env/sleep.ts";
+import type { Context } from "../common/command.ts";
+import { isRequestFailure, type NodeClient } from "../common/node_client.ts";
 
 /** If a member needs longer than this to connect or to answer, the other members are asked. */
 const PATIENCE_MS = 2_000;

@@ -1,7 +1,7 @@
-import { assertEquals, assertRejects } from "../../actors/runtime/testing/assert.ts";
-import type { Environment } from "../../actors/runtime/environment.ts";
+import { assertEquals, assertRejects } from "../../storage/util/testing/assert.ts";
+import type { Environment } from "../../storage/env/environment.ts";
 import { FakeClock } from "../../actors/runtime/testing/fake.ts";
-import type { NodeClient } from "../node_client.ts";
+import type { NodeClient } from "../common/node_client.ts";
 import { OVERVIEW } from "../testing/states.ts";
 import { Refused, World } from "../testing/world.ts";
 import { Estimate, Observer } from "./observer.ts";

@@ -2,10 +2,21 @@
 
 import { showVerdict } from "../commands/health.ts";
 import { clusterInWords, liveness } from "../commands/view_commands.ts";
-import { brief, chart, clip, counted, duration, type Paint, size, table, width, wrap } from "../paint.ts";
+import {
+  brief,
+  chart,
+  clip,
+  counted,
+  duration,
+  type Paint,
+  size,
+  table,
+  width,
+  wrap,
+} from "../common/paint.ts";
 import { movesInWords } from "../commands/member_commands.ts";
-import type { History } from "../../actors/operator/recent_news.ts";
-import type { Terminal } from "../terminal.ts";
+import type { History } from "../../actors/admin/recent_news.ts";
+import type { Terminal } from "../common/terminal.ts";
 import type { Look } from "./observer.ts";
 
 export interface Page {

@@ -1,6 +1,6 @@
 import fc from "fast-check";
-import { assert, assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
-import { paint, width } from "../paint.ts";
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
+import { paint, width } from "../common/paint.ts";
 import { OVERVIEW } from "../testing/states.ts";
 import type { Look } from "./observer.ts";
 import { drawPage, lineOf, type Page } from "./page.ts";

@@ -56,9 +56,10 @@ export { type ClientErrorCode, type ClientFailure, DenamoError } from "../client
 export { GetResult, type Written } from "../client/found.ts";
 export { Item, Items } from "../client/items.ts";
 export type { Merge } from "../client/verbs.ts";
-export type { FailureCode, GetSuccess, PutSuccess } from "../../actors/coordinator/coordinator_protocol.ts";
-export { ITEM_TYPES, type ItemType } from "../../actors/objects/stored_key.ts";
-export type { Shown } from "../../actors/objects/conflicts.ts";
-export type { SiblingValue } from "../../actors/objects/object.ts";
-export type { OperatorProtocol } from "../../actors/operator/operator_protocol.ts";
-export { FAILURE_CODES } from "../../actors/coordinator/coordinator_protocol.ts";
+export type { GetSuccess, PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
+export type { FailureCode } from "../../actors/dynamo/quorum/failure.ts";
+export { ITEM_TYPES, type ItemType } from "../../actors/dynamo/object/stored_key.ts";
+export type { Shown } from "../../actors/dynamo/object/conflicts.ts";
+export type { SiblingValue } from "../../actors/dynamo/object/object.ts";
+export type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
+export { FAILURE_CODES } from "../../actors/dynamo/quorum/failure.ts";

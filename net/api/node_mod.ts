@@ -17,15 +17,16 @@
  * @module
  */
 
-export { CONFLICT_POLICIES, type ConflictPolicy } from "../../actors/objects/conflicts.ts";
-export { Node, type NodeOptions, VERSION } from "../node.ts";
-export { type EngineName, ENGINES } from "../../storage/engines.ts";
-export type { AccessStatus, UserChange, UserOutcome } from "../../actors/access/access_protocol.ts";
-export type { Role, User } from "../../actors/access/users.ts";
-export type { CoordinatorStatus, Failure } from "../../actors/coordinator/coordinator_protocol.ts";
-export type { Liveness } from "../../actors/gossiper/rumour.ts";
-export type { Explanation, ReplicaExplanation } from "../../actors/operator/explain_answer.ts";
-export type { BackupBegun, BackupOutcome, BackupProgress } from "../../actors/operator/backups.ts";
+export { CONFLICT_POLICIES, type ConflictPolicy } from "../../actors/dynamo/object/conflicts.ts";
+export { Node, type NodeOptions, VERSION } from "../server/node.ts";
+export { type EngineName, ENGINES } from "../../storage/engine/engines.ts";
+export type { AccessStatus, UserChange, UserOutcome } from "../../actors/messages/access_protocol.ts";
+export type { Role, User } from "../../actors/messages/users.ts";
+export type { CoordinatorStatus } from "../../actors/messages/coordinator_protocol.ts";
+export type { Failure } from "../../actors/dynamo/quorum/failure.ts";
+export type { Liveness } from "../../actors/dynamo/gossip/rumour.ts";
+export type { Explanation, ReplicaExplanation } from "../../actors/messages/explain_answer.ts";
+export type { BackupBegun, BackupOutcome, BackupProgress } from "../../actors/messages/operator_protocol.ts";
 export type {
   Flow,
   MemberOverview,
@@ -34,8 +35,8 @@ export type {
   Rates,
   ReportedProblem,
   Sample,
-} from "../../actors/operator/overview.ts";
-export type { HintStoreStatus, HintTarget } from "../../actors/handoff/handoff_protocol.ts";
+} from "../../actors/messages/overview.ts";
+export type { HintStoreStatus, HintTarget } from "../../actors/messages/handoff_protocol.ts";
 export type {
   ItemsRequest,
   Listed,
@@ -44,8 +45,8 @@ export type {
   ListedKey,
   ListRequest,
   Place,
-} from "../../actors/listing/listing_protocol.ts";
-export type { ActorId, NodeId } from "../../actors/objects/ids.ts";
+} from "../../actors/messages/listing_protocol.ts";
+export type { ActorId, NodeId } from "../../actors/dynamo/object/ids.ts";
 export type {
   ActorStatus,
   AdmitOutcome,
@@ -64,21 +65,21 @@ export type {
   PreviewRequest,
   RingView,
   VotesOutcome,
-} from "../../actors/operator/operator_protocol.ts";
-export type { Refusal } from "../../actors/ring_manager/ring_protocol.ts";
-export type { Help, Problem, ProblemCode, Severity, Verdict } from "../../actors/operator/verdict.ts";
-export type { PartitionHealth, RepairStatus } from "../../actors/repair/anti_entropy.ts";
-export type { BudgetSettings, BudgetStatus } from "../../actors/repair/budget.ts";
-export type { CollectionStatus } from "../../actors/repair/collection_core.ts";
-export type { CopyStatus } from "../../actors/repair/refiller.ts";
-export type { Rounds, RoundsReport } from "../../actors/replica_store/collection_rounds.ts";
-export type { ReplicaStoreStatus } from "../../actors/replica_store/store_protocol.ts";
-export type { TreeStatus } from "../../actors/replica_store/tree_protocol.ts";
-export type { MoveReport, MoveReports } from "../../actors/ring_manager/moves.ts";
-export type { Move } from "../../actors/ring_manager/plan.ts";
-export type { Member, MemberUpdate, Motion, Ring, RingChange } from "../../actors/ring_manager/ring.ts";
+} from "../../actors/messages/operator_protocol.ts";
+export type { Refusal } from "../../actors/dynamo/ring/refusal.ts";
+export type { Help, Problem, ProblemCode, Severity, Verdict } from "../../actors/messages/verdict.ts";
+export type { PartitionHealth, RepairStatus } from "../../actors/messages/repair_protocol.ts";
+export type { BudgetSettings, BudgetStatus } from "../../actors/runtime/budget.ts";
+export type { CollectionStatus } from "../../actors/messages/collection_core.ts";
+export type { CopyStatus } from "../../actors/messages/repair_protocol.ts";
+export type { Rounds, RoundsReport } from "../../actors/dynamo/recovery/gc_rounds.ts";
+export type { ReplicaStoreStatus } from "../../actors/messages/store_protocol.ts";
+export type { TreeStatus } from "../../actors/messages/tree_protocol.ts";
+export type { MoveReport, MoveReports } from "../../actors/dynamo/ring/moves.ts";
+export type { Move } from "../../actors/dynamo/ring/plan.ts";
+export type { Member, MemberUpdate, Motion, Ring, RingChange } from "../../actors/dynamo/ring/ring.ts";
 export type { HttpOptions, RespOptions } from "../../actors/node/options.ts";
-export type { EngineStats, SyncPolicy } from "../../storage/engine.ts";
-export type { ProcessFigures } from "../../actors/runtime/real/process.ts";
+export type { EngineStats, SyncPolicy } from "../../storage/engine/engine.ts";
+export type { ProcessFigures } from "../../storage/env/real/process.ts";
 export type { TraceExportStatus } from "../../actors/runtime/tracing.ts";
-export type { DiskSpace } from "../../actors/runtime/environment.ts";
+export type { DiskSpace } from "../../storage/env/environment.ts";

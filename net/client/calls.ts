@@ -4,7 +4,7 @@
  *
  * - A node counts as unresponsive (`silent`) if it answers neither its calls nor a ping. Its calls are resent to
  *   another node. A write is resent only after its lease, and then only the new node's answer counts
- *   (`actors/coordinator/attempts.ts`).
+ *   (`actors/dynamo/quorum/attempts.ts`).
  * - A slow read is hedged: it is also sent to a second node, within a budget. Writes are never hedged.
  * - If a node answers that it cannot serve a call, the cause may be a network partition that isolates only this node.
  *   So the client asks a second node before the call fails.
@@ -14,21 +14,22 @@
  * flight.
  */
 
-import type { RingView } from "../../actors/operator/operator_protocol.ts";
-import { partitionOf } from "../../actors/ring_manager/ring.ts";
-import type { Clock, Timer } from "../../actors/runtime/environment.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
+import type { RingView } from "../../actors/messages/operator_protocol.ts";
+import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
+import type { Clock, Timer } from "../../storage/env/environment.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import { Mailbox } from "../../actors/runtime/mailbox.ts";
-import { NumberMap } from "../../actors/runtime/number_map.ts";
+import { NumberMap } from "../../storage/util/number_map.ts";
 import type { ClientCore, ClientSettings } from "./client_core.ts";
-import { type ClientFailure, definitely, type Done } from "./errors.ts";
+import type { ClientFailure, Done } from "./errors.ts";
+import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import { Hedges } from "./hedges.ts";
 import { BEAT_MS, FITNESS, type Link } from "./link.ts";
 import { Links } from "./links.ts";
 import { adminCall, type Call, Pending, type Retries } from "./pending.ts";
 import { remaining } from "../wire/control_codec.ts";
-import type { Frame } from "../wire/frame.ts";
-import { driftMs } from "../wire/sent_at.ts";
+import type { Frame } from "../wire/frames/frame.ts";
+import { driftMs } from "../wire/frames/sent_at.ts";
 import { DONE, FAILED, GOT } from "../wire/messages/key_messages.ts";
 
 /** The types of the messages that answer reads and writes. Only these answers count for a connection's flow control. */

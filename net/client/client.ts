@@ -1,15 +1,15 @@
-import type { GetSuccess, PutSuccess } from "../../actors/coordinator/coordinator_protocol.ts";
-import type { Listed, ListedKey, Place } from "../../actors/listing/listing_protocol.ts";
-import type { OperatorProtocol } from "../../actors/operator/operator_protocol.ts";
-import { parseAddress } from "../../actors/runtime/address.ts";
-import { decodeUtf8 } from "../../actors/runtime/bytes.ts";
+import { definitely, type GetSuccess, type PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
+import type { Listed, ListedKey, Place } from "../../actors/messages/listing_protocol.ts";
+import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
+import { parseAddress } from "../../storage/env/address.ts";
+import { decodeUtf8 } from "../../storage/util/bytes.ts";
 import type { AskKind, Body, Reply } from "../../actors/runtime/messages.ts";
-import { RealClock } from "../../actors/runtime/real/clock.ts";
-import { RealNetwork } from "../../actors/runtime/real/network.ts";
-import { RealRandom } from "../../actors/runtime/real/random.ts";
+import { RealClock } from "../../storage/env/real/clock.ts";
+import { RealNetwork } from "../sockets/network.ts";
+import { RealRandom } from "../../storage/env/real/random.ts";
 import { Calls } from "./calls.ts";
 import { CLIENT_CORE, type ClientSettings } from "./client_core.ts";
-import { definitely, DenamoError, type Done, resultOf } from "./errors.ts";
+import { DenamoError, type Done, resultOf } from "./errors.ts";
 import { GetResult, type Written, written } from "./found.ts";
 import {
   type Bytes,
@@ -23,7 +23,7 @@ import {
   toBytes,
   type UpdateOptions,
 } from "./client_options.ts";
-import { type ItemType, storedKeyOf } from "../../actors/objects/stored_key.ts";
+import { type ItemType, storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { Home } from "./home.ts";
 import { readAdminBody, readOptions, refuse } from "./read_options.ts";
 import { Items } from "./items.ts";

@@ -1,9 +1,9 @@
 /** Pure functions that make the client's decisions. A test can replace one with a faulty version to simulate a bug. */
 
-import type { Environment } from "../../actors/runtime/environment.ts";
+import type { Environment } from "../../storage/env/environment.ts";
 import type { ClientErrorCode, ClientFailure } from "./errors.ts";
 import type { Home } from "./home.ts";
-import { PROTOCOL_VERSION } from "../../actors/runtime/protocol_version.ts";
+import { PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
 import { Window } from "../wire/window.ts";
 
 /** The client's default rules for timeouts, retries and flow control. */

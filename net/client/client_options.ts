@@ -1,4 +1,4 @@
-import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { ClientCore, ClientEnvironment } from "./client_core.ts";
 
 /** Bytes, or text that is sent as UTF-8. */

@@ -1,37 +1,38 @@
 /** Sends the client's requests and decodes the answers. For speed, `get` and `put` use callbacks, not promises. */
 
-import type {
-  Failure,
-  GetSuccess,
-  PutBody,
-  PutSuccess,
-} from "../../actors/coordinator/coordinator_protocol.ts";
+import {
+  definitely,
+  type GetSuccess,
+  type PutBody,
+  type PutSuccess,
+} from "../../actors/messages/coordinator_protocol.ts";
+import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
 import type {
   ItemsRequest,
   Listed,
   ListedItems,
   ListRequest,
-} from "../../actors/listing/listing_protocol.ts";
-import type { OperatorProtocol } from "../../actors/operator/operator_protocol.ts";
-import { newRequestPrefix } from "../../actors/objects/ids.ts";
-import { toHex } from "../../actors/runtime/bytes.ts";
-import { crc32c } from "../../actors/runtime/crc32c.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
+} from "../../actors/messages/listing_protocol.ts";
+import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
+import { newRequestPrefix } from "../../actors/dynamo/object/ids.ts";
+import { toHex } from "../../storage/util/bytes.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import type { AskKind } from "../../actors/runtime/messages.ts";
 import { parseTraceparent } from "../../actors/runtime/tracing.ts";
 import type { Calls } from "./calls.ts";
 import { adminCall, type Call, Retries } from "./pending.ts";
-import { ABORTED, type ClientFailure, definitely, type Done, type Outcome } from "./errors.ts";
+import { ABORTED, type ClientFailure, type Done, type Outcome } from "./errors.ts";
 import type { ClientEnvironment } from "./client_core.ts";
 import type { CallOptions, GetOptions, PutOptions } from "./client_options.ts";
-import type { Frame } from "../wire/frame.ts";
+import type { Frame } from "../wire/frames/frame.ts";
 import {
   validateContentType,
   validateCount,
   validateKey,
   validateTimeout,
   validateValue,
-} from "./validate.ts";
+} from "../../actors/kv/validate.ts";
 import { PING, PONG } from "../wire/messages/handshake_messages.ts";
 import { type Header, readMessage } from "../wire/messages/message.ts";
 import { DONE, FAILED, GET, GOT, PUT } from "../wire/messages/key_messages.ts";

@@ -1,8 +1,8 @@
-import type { GetOutcome, PutOutcome, PutRequest } from "../../actors/coordinator/coordinator_protocol.ts";
-import { concatBytes, encodeUtf8 } from "../../actors/runtime/bytes.ts";
-import { crc32c } from "../../actors/runtime/crc32c.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
-import { assert, assertEquals, assertMatch, assertRejects } from "../../actors/runtime/testing/assert.ts";
+import type { GetOutcome, PutOutcome, PutRequest } from "../../actors/messages/coordinator_protocol.ts";
+import { concatBytes, encodeUtf8 } from "../../storage/util/bytes.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { Simulation } from "../../actors/simulated/simulation.ts";
 import { Client } from "./client.ts";
 import { DenamoError } from "./errors.ts";
@@ -422,7 +422,7 @@ Deno.test("over a faulty network, no write waits forever, and every acknowledged
   assert(failed < 100, `${failed} failed`);
 });
 
-// --- attempts and leases (`actors/coordinator/attempts.ts`) -----------------------------------------------------
+// --- attempts and leases (`actors/dynamo/quorum/attempts.ts`) -----------------------------------------------------
 
 /** Let nodes record when each write arrives, and how much of its lease is left. `answer` gives their answers. */
 function recordAttempts(nodes: readonly TestNode[], simulation: Simulation, answer: () => PutOutcome | null) {

@@ -1,5 +1,6 @@
-import type { Failure, FailureCode } from "../../actors/coordinator/coordinator_protocol.ts";
+import type { Failure, FailureCode } from "../../actors/dynamo/quorum/failure.ts";
 import type { AskErrorCode } from "../../actors/runtime/messages.ts";
+import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 
 /** Why a call failed. Some codes come from nodes, the others from the client itself. */
 export type ClientErrorCode =
@@ -49,14 +50,6 @@ export class DenamoError extends Error {
     if (answered !== undefined) this.answered = answered;
     if (needed !== undefined) this.needed = needed;
   }
-}
-
-/** Make the failure of a call that certainly changed nothing. */
-export function definitely<C extends ClientErrorCode>(
-  code: C,
-  message: string,
-): ClientFailure & { readonly code: C } {
-  return { ok: false, code, message, definite: true };
 }
 
 export const ABORTED: ClientFailure = definitely("aborted", "the caller gave up before the request was sent");

@@ -1,6 +1,6 @@
-import type { GetSuccess, PutSuccess } from "../../actors/coordinator/coordinator_protocol.ts";
-import type { SiblingValue } from "../../actors/objects/object.ts";
-import { decodeUtf8 } from "../../actors/runtime/bytes.ts";
+import type { GetSuccess, PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
+import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
+import { decodeUtf8 } from "../../storage/util/bytes.ts";
 import { type Outcome, resultOf } from "./errors.ts";
 
 /** The values of a key: none, one, or several if clients wrote at the same time. */

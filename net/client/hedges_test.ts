@@ -1,4 +1,4 @@
-import { assert } from "../../actors/runtime/testing/assert.ts";
+import { assert } from "../../storage/util/testing/assert.ts";
 import { Hedges } from "./hedges.ts";
 
 Deno.test("hedged reads: if 99 % of calls take 20 ms and 1 % take 500 ms, the hedging delay lies in between", () => {

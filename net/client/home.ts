@@ -12,9 +12,10 @@
  * fails with `wrong-cluster` only if strangers hold most of the addresses that the application gave it.
  */
 
-import type { About } from "../../actors/gossiper/facts.ts";
-import type { NodeId } from "../../actors/objects/ids.ts";
-import { type ClientFailure, definitely } from "./errors.ts";
+import type { About } from "../../actors/dynamo/gossip/facts.ts";
+import type { NodeId } from "../../actors/dynamo/object/ids.ts";
+import type { ClientFailure } from "./errors.ts";
+import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 
 /** The reason why the client cannot use the node at an address, although a node answers there. */
 export interface Rejection {

@@ -1,6 +1,6 @@
 /** Tests that a client stays in one cluster, and that it says so when it has lost its cluster or its access. */
 
-import { assertEquals, assertMatch, assertRejects } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import type { Simulation } from "../../actors/simulated/simulation.ts";
 import { Cluster } from "../cluster/cluster.ts";
 import { Operators } from "../http/node_routes.ts";

@@ -1,6 +1,6 @@
-import type { ItemsRequest, ListedItem, ListedItems } from "../../actors/listing/listing_protocol.ts";
-import { ITEM_TYPES, itemKeyOf, type ItemType } from "../../actors/objects/stored_key.ts";
-import { compareBytes } from "../../actors/runtime/bytes.ts";
+import type { ItemsRequest, ListedItem, ListedItems } from "../../actors/messages/listing_protocol.ts";
+import { ITEM_TYPES, itemKeyOf, type ItemType } from "../../actors/dynamo/object/stored_key.ts";
+import { compareBytes } from "../../storage/util/bytes.ts";
 import {
   type Bytes,
   type CallOptions,
@@ -14,7 +14,7 @@ import {
 import { type Outcome, resultOf } from "./errors.ts";
 import { readOptions, refuse } from "./read_options.ts";
 import { GetResult, type Written, written } from "./found.ts";
-import type { GetSuccess, PutSuccess } from "../../actors/coordinator/coordinator_protocol.ts";
+import type { GetSuccess, PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
 import type { WriteOptions } from "./client_requests.ts";
 
 /** The methods that `Items` calls on the class in `verbs.ts`. This interface keeps that class out of the public API. */

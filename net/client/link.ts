@@ -1,9 +1,9 @@
-import { NetworkError } from "../../actors/runtime/environment.ts";
+import { NetworkError } from "../../storage/env/environment.ts";
 import type { Channel } from "../wire/channel.ts";
 import type { ClientCore } from "./client_core.ts";
 import { greet } from "../wire/greet.ts";
 import { ABOUT, PING } from "../wire/messages/handshake_messages.ts";
-import type { About, Facts } from "../../actors/gossiper/facts.ts";
+import type { About, Facts } from "../../actors/dynamo/gossip/facts.ts";
 import { readMessage } from "../wire/messages/message.ts";
 import type { Window } from "../wire/window.ts";
 

@@ -7,17 +7,18 @@
  * one is tried. So a node that hangs delays the client only by that time.
  */
 
-import { NetworkError } from "../../actors/runtime/environment.ts";
+import { NetworkError } from "../../storage/env/environment.ts";
 import { Channel, reasonOf } from "../wire/channel.ts";
 import { connectTo, HandshakeRefused } from "../wire/greet.ts";
 import type { Calls } from "./calls.ts";
 import type { ClientSettings } from "./client_core.ts";
-import { type ClientFailure, definitely } from "./errors.ts";
+import type { ClientFailure } from "./errors.ts";
+import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import { isUndecided, lastingFailure, type Rejection } from "./home.ts";
 import { BEAT_MS, FITNESS, Link } from "./link.ts";
-import type { Frame } from "../wire/frame.ts";
+import type { Frame } from "../wire/frames/frame.ts";
 import { ABOUT } from "../wire/messages/handshake_messages.ts";
-import type { Place } from "../../actors/gossiper/facts.ts";
+import type { Place } from "../../actors/dynamo/gossip/facts.ts";
 import { readMessage } from "../wire/messages/message.ts";
 
 /** The maximum number of connections of a client, not counting those that it opens to reach a key's owners. */

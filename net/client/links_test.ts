@@ -5,9 +5,9 @@ import type {
   GetRequest,
   PutOutcome,
   PutRequest,
-} from "../../actors/coordinator/coordinator_protocol.ts";
-import { toHex } from "../../actors/runtime/bytes.ts";
-import { assert, assertEquals, assertMatch, assertRejects } from "../../actors/runtime/testing/assert.ts";
+} from "../../actors/messages/coordinator_protocol.ts";
+import { toHex } from "../../storage/util/bytes.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { Simulation } from "../../actors/simulated/simulation.ts";
 import type { Client } from "./client.ts";
 import { DenamoError } from "./errors.ts";

@@ -1,10 +1,10 @@
-import { Attempts, CLIENT_STEP } from "../../actors/coordinator/attempts.ts";
-import type { PutBody } from "../../actors/coordinator/coordinator_protocol.ts";
+import { Attempts, CLIENT_STEP } from "../../actors/dynamo/quorum/attempts.ts";
+import type { PutBody } from "../../actors/messages/coordinator_protocol.ts";
 import { carryMs } from "../../actors/coordinator/resend.ts";
-import type { OperatorProtocol } from "../../actors/operator/operator_protocol.ts";
+import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
 import type { AskKind } from "../../actors/runtime/messages.ts";
 import type { Channel } from "../wire/channel.ts";
-import type { Frame } from "../wire/frame.ts";
+import type { Frame } from "../wire/frames/frame.ts";
 import { ADMIN_REQUESTS } from "../wire/messages/admin.ts";
 import { ADMIN, ADMIN_REPLY, type AdminReply } from "../wire/messages/control.ts";
 import { type Header, readMessage } from "../wire/messages/message.ts";
@@ -15,7 +15,7 @@ import type { Link } from "./link.ts";
  * The kind decides whether a second node may get the call if the first one is slow or fails:
  *
  * - `read`: another node may get the call, too.
- * - `write`: another node may get the call after the last attempt is over (`actors/coordinator/attempts.ts`).
+ * - `write`: another node may get the call after the last attempt is over (`actors/dynamo/quorum/attempts.ts`).
  * - `once`: a change that no second node may get.
  */
 type CallKind = "read" | "write" | "once";

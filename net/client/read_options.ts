@@ -1,13 +1,13 @@
 /**
  * Checks and copies the options that an application passes to the client. JavaScript callers have no compiler, so a
  * misspelt name or a value of the wrong type must be refused here. A call may wait before it is sent, so it works on a
- * copy that the application cannot change. `validate.ts` checks the ranges that nodes check too.
+ * copy that the application cannot change. `actors/kv/validate.ts` checks the ranges that nodes check too.
  */
 
-import type { OperatorProtocol } from "../../actors/operator/operator_protocol.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
+import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import type { AskKind } from "../../actors/runtime/messages.ts";
-import { flag, hexId, integer, list, nullable, type Shape, ShapeError } from "../../actors/runtime/shape.ts";
+import { flag, hexId, integer, list, nullable, type Shape, ShapeError } from "../../storage/util/shape.ts";
 import { ADMIN_REQUESTS } from "../wire/messages/admin.ts";
 import {
   type Bytes,
@@ -22,9 +22,10 @@ import {
   toBytes,
   type UpdateOptions,
 } from "./client_options.ts";
-import { definitely, DenamoError } from "./errors.ts";
+import { DenamoError } from "./errors.ts";
+import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import { GetResult } from "./found.ts";
-import { didYouMean } from "./suggest.ts";
+import { didYouMean } from "../../storage/util/suggest.ts";
 
 /** Throw the error of a call whose arguments are wrong. */
 export function refuse(message: string): never {

@@ -1,8 +1,8 @@
 /** Tests that the client copies its arguments, and refuses those that it cannot honour. */
 
 import { Buffer } from "node:buffer";
-import { decodeUtf8 } from "../../actors/runtime/bytes.ts";
-import { assertEquals, assertMatch, assertRejects } from "../../actors/runtime/testing/assert.ts";
+import { decodeUtf8 } from "../../storage/util/bytes.ts";
+import { assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { Cluster } from "../cluster/cluster.ts";
 import { clientOf, cluster } from "../testing/harness.ts";
 import { Client } from "./client.ts";

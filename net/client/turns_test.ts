@@ -1,4 +1,4 @@
-import { assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { type TurnKind, Turns } from "./turns.ts";
 
 /** Ask for each of these calls on one key whether it may begin. `begun` lists the calls that have begun, in order. */

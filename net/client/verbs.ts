@@ -3,7 +3,7 @@
  * temporary error is retried until its deadline. A failed call resolves to its failure, and does not throw.
  */
 
-import type { GetSuccess, PutSuccess } from "../../actors/coordinator/coordinator_protocol.ts";
+import { definitely, type GetSuccess, type PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
 import {
   type ItemsRequest,
   type Listed,
@@ -11,11 +11,11 @@ import {
   type ListRequest,
   MOST_LISTED,
   type Place,
-} from "../../actors/listing/listing_protocol.ts";
-import { storedKeyOf } from "../../actors/objects/stored_key.ts";
-import { toHex } from "../../actors/runtime/bytes.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
-import { ABORTED, type ClientErrorCode, type ClientFailure, definitely, type Outcome } from "./errors.ts";
+} from "../../actors/messages/listing_protocol.ts";
+import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
+import { toHex } from "../../storage/util/bytes.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { ABORTED, type ClientErrorCode, type ClientFailure, type Outcome } from "./errors.ts";
 import type { ClientEnvironment } from "./client_core.ts";
 import { GetResult } from "./found.ts";
 import {
@@ -27,7 +27,7 @@ import {
 } from "./client_options.ts";
 import { type Requests, timeoutOf, type WriteOptions } from "./client_requests.ts";
 import { Retries } from "./pending.ts";
-import { validateTimeout } from "./validate.ts";
+import { validateTimeout } from "../../actors/kv/validate.ts";
 import { type TurnKind, Turns } from "./turns.ts";
 
 /** A function that merges the current values of a key into one new value; see `Client.update`. */

@@ -1,9 +1,9 @@
 /** Tests of the client's calls, such as `set` and `update`. Each test decides how the fake coordinators answer. */
 
-import type { GetOutcome, PutOutcome, PutRequest } from "../../actors/coordinator/coordinator_protocol.ts";
-import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
-import { crc32c } from "../../actors/runtime/crc32c.ts";
-import { assert, assertEquals, assertMatch, assertRejects } from "../../actors/runtime/testing/assert.ts";
+import type { GetOutcome, PutOutcome, PutRequest } from "../../actors/messages/coordinator_protocol.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { Client } from "./client.ts";
 import { DenamoError } from "./errors.ts";
 import { clientOf, cluster, type TestNode } from "../testing/harness.ts";

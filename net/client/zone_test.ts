@@ -1,10 +1,10 @@
 /** Tests of clients that prefer members in their own zone. */
 
-import { assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { Simulation } from "../../actors/simulated/simulation.ts";
 import { Client } from "./client.ts";
 import type { ConnectOptions } from "./client_options.ts";
-import { PROTOCOL_VERSION, type Version } from "../../actors/runtime/protocol_version.ts";
+import { PROTOCOL_VERSION, type Version } from "../../storage/util/protocol_version.ts";
 import { addressOf, ringOf, TestNode } from "../testing/harness.ts";
 
 const NEWER: Version = { ...PROTOCOL_VERSION, minor: PROTOCOL_VERSION.minor + 1 };

@@ -6,21 +6,21 @@
  * be cut. The same seed always leads to the same events.
  */
 
-import { LIMITS } from "../../actors/runtime/limits.ts";
-import type { Environment } from "../../actors/runtime/environment.ts";
-import { sleep } from "../../actors/runtime/periodic.ts";
-import { realEnvironment, removeDirectory, temporaryDirectory } from "../../actors/runtime/real/mod.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import type { Environment } from "../../storage/env/environment.ts";
+import { sleep } from "../../storage/env/sleep.ts";
+import { realEnvironment, removeDirectory, temporaryDirectory } from "../sockets/real_environment.ts";
 import { type LogLine, Simulation } from "../../actors/simulated/simulation.ts";
 import { drawFaults } from "../../actors/simulated/timetable.ts";
 import { Client } from "../client/client.ts";
 import type { ConnectOptions } from "../client/client_options.ts";
 import { type ClusterOptions, validateOptions } from "./cluster_options.ts";
-import { LEFT, Node, type NodeOptions, REMOVED } from "../node.ts";
-import type { NodeStatus } from "../../actors/operator/operator_protocol.ts";
+import { LEFT, Node, type NodeOptions, REMOVED } from "../server/node.ts";
+import type { NodeStatus } from "../../actors/messages/operator_protocol.ts";
 import { Machine, SIMULATED_PATH } from "./machine.ts";
 import { Nemesis, type Trouble } from "./nemesis.ts";
 import { settingsOf } from "../../actors/node/options.ts";
-import { storeDirectory } from "../../storage/engines.ts";
+import { storeDirectory } from "../../storage/engine/engines.ts";
 import { Recovery } from "./recovery.ts";
 
 export type { ClusterOptions };

@@ -1,10 +1,10 @@
-import { real } from "../../actors/runtime/shape.ts";
+import { real } from "../../storage/util/shape.ts";
 import { type Fault, FAULT_KINDS, type FaultKind, faultShape } from "../../actors/simulated/faults.ts";
 import type { SeenMessage } from "../../actors/simulated/wires.ts";
 import type { LogLine } from "../../actors/simulated/simulation.ts";
 import type { ConnectOptions } from "../client/client_options.ts";
-import { didYouMean } from "../client/suggest.ts";
-import type { NodeOptions } from "../node.ts";
+import { didYouMean } from "../../storage/util/suggest.ts";
+import type { NodeOptions } from "../server/node.ts";
 
 /** Options of `Cluster.inProcess`. */
 export interface ClusterOptions {

@@ -3,8 +3,8 @@ import type { DiskSnapshot, SimulatedDisk } from "../../actors/simulated/disk.ts
 import type { Fault } from "../../actors/simulated/faults.ts";
 import { hostOf } from "../../actors/simulated/network.ts";
 import type { SimulatedRandom } from "../../actors/simulated/random.ts";
-import type { Node } from "../node.ts";
-import { formatAddress } from "../../actors/runtime/address.ts";
+import type { Node } from "../server/node.ts";
+import { formatAddress } from "../../storage/env/address.ts";
 import type { Cluster } from "./cluster.ts";
 
 /** The data directory of a simulated node, on the disk of its machine. */

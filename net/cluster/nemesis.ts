@@ -9,10 +9,10 @@
  * started again and again. A node that exits by itself is started again, at the latest when the cluster is repaired.
  */
 
-import type { OperatorProtocol } from "../../actors/operator/operator_protocol.ts";
-import type { Refusal } from "../../actors/ring_manager/ring_protocol.ts";
-import type { Clock } from "../../actors/runtime/environment.ts";
-import { sleep } from "../../actors/runtime/periodic.ts";
+import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
+import type { Refusal } from "../../actors/dynamo/ring/refusal.ts";
+import type { Clock } from "../../storage/env/environment.ts";
+import { sleep } from "../../storage/env/sleep.ts";
 import type { Body } from "../../actors/runtime/messages.ts";
 import {
   amountOf,

@@ -13,10 +13,10 @@
  * the proxy. Headers such as `X-Forwarded-Host` grant nothing, because a page that rebinds its name can forge them.
  */
 
-import type { Access } from "../../actors/access/access.ts";
-import type { User } from "../../actors/access/users.ts";
-import { decodeUtf8Strict } from "../../actors/runtime/bytes.ts";
-import type { Log } from "../../actors/runtime/environment.ts";
+import type { Access } from "../../actors/admin/access.ts";
+import type { User } from "../../actors/messages/users.ts";
+import { decodeUtf8Strict } from "../../storage/util/bytes.ts";
+import type { Log } from "../../storage/env/environment.ts";
 import { type HttpRequest, refusal } from "./http_message.ts";
 import { isForwarded } from "./proxy.ts";
 

@@ -1,5 +1,5 @@
-import type { User } from "../../actors/access/users.ts";
-import { assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
+import type { User } from "../../actors/messages/users.ts";
+import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import { eventStream } from "./event_routes.ts";
 import { json, type SendText } from "./http_message.ts";

@@ -1,6 +1,6 @@
-import { storedKeyOf } from "../../actors/objects/stored_key.ts";
-import { toHex } from "../../actors/runtime/bytes.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
+import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
+import { toHex } from "../../storage/util/bytes.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import {
   exact,
   integer,
@@ -11,9 +11,9 @@ import {
   type Shaped,
   ShapeError,
   text,
-} from "../../actors/runtime/shape.ts";
-import type { Requests } from "../port_requests.ts";
-import { readShownBytes } from "../shown_bytes.ts";
+} from "../../storage/util/shape.ts";
+import type { Requests } from "../../actors/kv/kv.ts";
+import { readShownBytes } from "../../storage/util/shown_bytes.ts";
 import {
   contentTypeOf,
   contextOf,

@@ -1,4 +1,4 @@
-import { assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { batchRoute } from "./batch_route.ts";
 import { FakeStore, sender } from "./testing/api.ts";
 

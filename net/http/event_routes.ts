@@ -1,9 +1,9 @@
 /** The routes that send events (https://html.spec.whatwg.org/multipage/server-sent-events.html). */
 
-import { History } from "../../actors/operator/recent_news.ts";
-import type { OperatorProtocol } from "../../actors/operator/operator_protocol.ts";
+import { History } from "../../actors/admin/recent_news.ts";
+import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
 import type { ActorContext } from "../../actors/runtime/actor.ts";
-import { sleep } from "../../actors/runtime/periodic.ts";
+import { sleep } from "../../storage/env/sleep.ts";
 import { AskError, type Protocol, type Ref } from "../../actors/runtime/messages.ts";
 import type { HttpAnswer, SendText } from "./http_message.ts";
 import { type Route, route } from "./route.ts";

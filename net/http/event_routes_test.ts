@@ -1,6 +1,6 @@
-import type { OperatorProtocol } from "../../actors/operator/operator_protocol.ts";
+import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
 import { AskError, type Ref } from "../../actors/runtime/messages.ts";
-import { assertEquals, fail } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals, fail } from "../../storage/util/testing/assert.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import { stateRoute, UNSEEN_MS, Watcher } from "./event_routes.ts";
 import { sender } from "./testing/api.ts";

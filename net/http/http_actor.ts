@@ -1,15 +1,15 @@
 /** The actor `http`: answers the requests at the HTTP port. */
 
-import type { Access } from "../../actors/access/access.ts";
-import type { OperatorProtocol } from "../../actors/operator/operator_protocol.ts";
+import type { Access } from "../../actors/admin/access.ts";
+import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
 import type { ActorSpec } from "../../actors/runtime/actor.ts";
 import { cached, periodic } from "../../actors/runtime/periodic.ts";
 import { AskError } from "../../actors/runtime/messages.ts";
-import { ContextSeal } from "../native/context_seal.ts";
-import { parseAddress } from "../../actors/runtime/address.ts";
-import type { RequestFigures } from "../request_figures.ts";
-import { Requests } from "../port_requests.ts";
-import type { PortProtocol } from "../../actors/coordinator/coordinator_protocol.ts";
+import { ContextSeal } from "../../actors/kv/context_seal.ts";
+import { parseAddress } from "../../storage/env/address.ts";
+import type { RequestFigures } from "../../actors/kv/request_metrics.ts";
+import { Requests } from "../../actors/kv/kv.ts";
+import type { PortProtocol } from "../../actors/messages/coordinator_protocol.ts";
 import { type Admission, admit } from "./admission.ts";
 import { batchRoute } from "./batch_route.ts";
 import { overviewRoute, stateRoute, Watcher } from "./event_routes.ts";
@@ -22,7 +22,7 @@ import { measureDelays, metricsText, nodeMetrics, portMetrics } from "./metrics.
 import { monitoringRoutes } from "./monitoring_routes.ts";
 import { nodeRoutes, Operators } from "./node_routes.ts";
 import { openApi } from "./openapi.ts";
-import { pageRoutes } from "./page/page_files.ts";
+import { pageRoutes } from "./page_files.ts";
 import { readQuery, splitTarget } from "./parameters.ts";
 import { type Route, route, Routes } from "./route.ts";
 import { SlowRequests, slowRequestsRoute } from "./slow_requests.ts";

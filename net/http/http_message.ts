@@ -1,7 +1,8 @@
 /** Requests and answers of the HTTP port. They do not depend on sockets, so tests need no server. */
 
 import { createHash } from "node:crypto";
-import { type ClientFailure, definitely } from "../client/errors.ts";
+import type { ClientFailure } from "../client/errors.ts";
+import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 
 /** A request. Its body is read only when the route asks for it. */
 export interface HttpRequest {

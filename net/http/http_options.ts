@@ -1,6 +1,4 @@
-import { createPrivateKey, X509Certificate } from "node:crypto";
-import { formatAddress, isLoopback, parseAddress } from "../../actors/runtime/address.ts";
-import type { CertificateStatus } from "../../actors/operator/operator_protocol.ts";
+import { formatAddress, isLoopback, parseAddress } from "../../storage/env/address.ts";
 import type { HttpOptions } from "../../actors/node/options.ts";
 import { readPublicUrl } from "./proxy.ts";
 
@@ -21,43 +19,6 @@ export function dashboardOf(
   const isEverywhere = host === "0.0.0.0" || host === "::";
   const name = isEverywhere ? parseAddress(own)?.host ?? host : host;
   return `${certificate === undefined ? "http" : "https"}://${formatAddress({ host: name, port })}/`;
-}
-
-/** Throws if a TLS certificate or key is invalid. Without this check, the server would start but refuse all clients. */
-export function validate({ certificate, key, authority }: Omit<HttpOptions, "port">): void {
-  if ((certificate === undefined) !== (key === undefined)) {
-    throw new RangeError("http.certificate and http.key need each other: set both, or neither");
-  }
-  if (certificate === undefined || key === undefined) {
-    if (authority === undefined) return;
-    throw new RangeError("http.authority also needs http.certificate and http.key");
-  }
-  const parsed = <T>(what: string, parse: () => T): T => {
-    try {
-      return parse();
-    } catch {
-      throw new RangeError(`http.${what} is not a valid ${what} in PEM format`);
-    }
-  };
-  const shown = parsed("certificate", () => new X509Certificate(certificate));
-  const own = parsed("key", () => createPrivateKey(key));
-  if (authority !== undefined) parsed("authority", () => new X509Certificate(authority));
-  if (!shown.checkPrivateKey(own)) throw new RangeError("http.key does not belong to http.certificate");
-}
-
-/** Lists every certificate of a chain and of a bundle of authorities. Throws a `RangeError` if one is invalid. */
-export function certificatesOf(options: Pick<HttpOptions, "certificate" | "authority">): CertificateStatus[] {
-  return (["certificate", "authority"] as const).flatMap((name) =>
-    (options[name]?.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? []).map((pem) => {
-      const setting = `http.${name}`;
-      try {
-        const { subject = "", validTo } = new X509Certificate(pem);
-        return { setting, subject: subject.replaceAll("\n", ", "), expiresMs: Date.parse(validTo) };
-      } catch {
-        throw new RangeError(`${setting} contains an invalid certificate`);
-      }
-    })
-  );
 }
 
 export function secureOptions({ certificate: cert = "", key = "", authority: ca }: HttpOptions) {

@@ -1,14 +1,14 @@
 /** The routes that read, write and delete one key. */
 
-import { storedKeyOf } from "../../actors/objects/stored_key.ts";
-import type { GetSuccess } from "../../actors/coordinator/coordinator_protocol.ts";
-import { isContentType, type SiblingValue } from "../../actors/objects/object.ts";
-import { concatBytes, encodeUtf8, fromHex, toHex } from "../../actors/runtime/bytes.ts";
-import type { Random } from "../../actors/runtime/environment.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
+import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
+import type { GetSuccess } from "../../actors/messages/coordinator_protocol.ts";
+import { isContentType, type SiblingValue } from "../../actors/dynamo/object/object.ts";
+import { concatBytes, encodeUtf8, fromHex, toHex } from "../../storage/util/bytes.ts";
+import type { Random } from "../../storage/env/environment.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import { parseTraceparent } from "../../actors/runtime/tracing.ts";
-import { type PutTerms, refusalOf, type Requests } from "../port_requests.ts";
-import { shownBytes } from "../shown_bytes.ts";
+import { type PutTerms, refusalOf, type Requests } from "../../actors/kv/kv.ts";
+import { shownBytes } from "../../storage/util/shown_bytes.ts";
 import { partOf } from "./byte_range.ts";
 import type { HttpAnswer, HttpRequest } from "./http_message.ts";
 import { accepts, failed, json, matches, refusal, tagOf } from "./http_message.ts";

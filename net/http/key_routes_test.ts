@@ -1,7 +1,7 @@
 import fc from "fast-check";
-import { storedKeyOf } from "../../actors/objects/stored_key.ts";
-import { encodeUtf8, toHex } from "../../actors/runtime/bytes.ts";
-import { assert, assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
+import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
+import { encodeUtf8, toHex } from "../../storage/util/bytes.ts";
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import { keyRoutes } from "./key_routes.ts";
 import { FakeStore, percentEncode, sender } from "./testing/api.ts";

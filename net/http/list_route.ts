@@ -1,8 +1,8 @@
-import { MOST_LISTED, type Place } from "../../actors/listing/listing_protocol.ts";
-import { ITEM_TYPES } from "../../actors/objects/stored_key.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
-import type { Requests } from "../port_requests.ts";
-import { shownBytes } from "../shown_bytes.ts";
+import { MOST_LISTED, type Place } from "../../actors/messages/listing_protocol.ts";
+import { ITEM_TYPES } from "../../actors/dynamo/object/stored_key.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import type { Requests } from "../../actors/kv/kv.ts";
+import { shownBytes } from "../../storage/util/shown_bytes.ts";
 import { TERMS } from "./key_routes.ts";
 import { failed, json } from "./http_message.ts";
 import { bytes, text, whole } from "./parameters.ts";

@@ -1,9 +1,9 @@
 import fc from "fast-check";
-import type { ListRequest } from "../../actors/listing/listing_protocol.ts";
-import { ITEM_TYPES } from "../../actors/objects/stored_key.ts";
-import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
-import { assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
+import type { ListRequest } from "../../actors/messages/listing_protocol.ts";
+import { ITEM_TYPES } from "../../actors/dynamo/object/stored_key.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { cursorOf, listRoute, readCursor } from "./list_route.ts";
 import { sender } from "./testing/api.ts";
 

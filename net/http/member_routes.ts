@@ -3,8 +3,8 @@
  * Any member takes these requests, and passes them on to the node that has to act.
  */
 
-import type { MemberState, Planned, PreviewRequest } from "../../actors/operator/operator_protocol.ts";
-import { parseAddress } from "../../actors/runtime/address.ts";
+import type { MemberState, Planned, PreviewRequest } from "../../actors/messages/operator_protocol.ts";
+import { parseAddress } from "../../storage/env/address.ts";
 import { json } from "./http_message.ts";
 import { MEMBER, type Operators } from "./node_routes.ts";
 import { flag, type Parameters, required, text, whole } from "./parameters.ts";

@@ -1,8 +1,8 @@
 /** The metrics of a node for Prometheus (https://prometheus.io/docs/instrumenting/exposition_formats/). */
 
-import type { NodeStatus } from "../../actors/operator/operator_protocol.ts";
-import type { Clock } from "../../actors/runtime/environment.ts";
-import { Histogram, type RequestFigures } from "../request_figures.ts";
+import type { NodeStatus } from "../../actors/messages/operator_protocol.ts";
+import type { Clock } from "../../storage/env/environment.ts";
+import { Histogram, type RequestFigures } from "../../actors/kv/request_metrics.ts";
 
 /** A number with its labels, which are written as `name="value"`. */
 type Labelled = readonly [labels: string, value: number];

@@ -1,7 +1,7 @@
-import { assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import { Cluster } from "../cluster/cluster.ts";
-import { Histogram, RequestFigures } from "../request_figures.ts";
+import { Histogram, RequestFigures } from "../../actors/kv/request_metrics.ts";
 import { measureDelays, metricsText, nodeMetrics, portMetrics } from "./metrics.ts";
 
 Deno.test("metrics: requests are counted by operation and outcome, and by how long they took", async () => {

@@ -1,13 +1,13 @@
 /** The HTTP routes that read or change the state of a node. */
 
-import type { User } from "../../actors/access/users.ts";
-import type { MemberState, OperatorProtocol } from "../../actors/operator/operator_protocol.ts";
-import type { Refusal } from "../../actors/ring_manager/ring_protocol.ts";
+import type { User } from "../../actors/messages/users.ts";
+import type { MemberState, OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
+import type { Refusal } from "../../actors/dynamo/ring/refusal.ts";
 import type { ActorContext } from "../../actors/runtime/actor.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import type { AskKind, Body, Protocol, Reply } from "../../actors/runtime/messages.ts";
-import { askAt, askOperator } from "../operator_requests.ts";
-import { repeatedField } from "../repeated_field.ts";
+import { askAt, askOperator } from "../native/operator_requests.ts";
+import { repeatedField } from "../../storage/util/repeated_field.ts";
 import { ADMIN_REQUESTS } from "../wire/messages/admin.ts";
 import { HttpError, type HttpRequest, json, refusal } from "./http_message.ts";
 import { keyOf } from "./key_routes.ts";

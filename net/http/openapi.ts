@@ -1,10 +1,10 @@
 /**
  * Makes the OpenAPI document (https://spec.openapis.org/oas/v3.1.0) from the table of routes, and from the schemas of
- * the bodies. The schemas name only the fields that other programs rely on; `actors/operator/operator_protocol.ts`
+ * the bodies. The schemas name only the fields that other programs rely on; `actors/messages/operator_protocol.ts`
  * describes all fields in the answers. A test compares the schemas with real answers.
  */
 
-import { ITEM_TYPES } from "../../actors/objects/stored_key.ts";
+import { ITEM_TYPES } from "../../actors/dynamo/object/stored_key.ts";
 import type { Content, Route } from "./route.ts";
 
 export type Schema = Readonly<Record<string, unknown>>;

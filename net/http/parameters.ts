@@ -5,8 +5,8 @@
  * and `%FF` could become the character U+FFFD.
  */
 
-import { decodeUtf8Strict } from "../../actors/runtime/bytes.ts";
-import { didYouMean } from "../client/suggest.ts";
+import { decodeUtf8Strict } from "../../storage/util/bytes.ts";
+import { didYouMean } from "../../storage/util/suggest.ts";
 import { refusal } from "./http_message.ts";
 import type { Schema } from "./openapi.ts";
 

@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { assertEquals, assertThrows } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
 import { HttpError } from "./http_message.ts";
 import { bytes, flag, percentDecode, readQuery, required, splitTarget, text, whole } from "./parameters.ts";
 import { percentEncode } from "./testing/api.ts";

@@ -1,7 +1,7 @@
 /** Lets the HTTP port work behind a reverse proxy, which may have another scheme, host name and root path. */
 
-import { isLoopback } from "../../actors/runtime/address.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
+import { isLoopback } from "../../storage/env/address.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import type { HttpRequest } from "./http_message.ts";
 
 /** Matches the paths that this port uses itself. The path of a proxy must differ, or requests would be ambiguous. */

@@ -1,4 +1,4 @@
-import { assertEquals, assertThrows } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
 import { readPublicUrl, withoutRoot } from "./proxy.ts";
 
 Deno.test("http.url: an address that cannot be honoured is refused", () => {

@@ -1,7 +1,7 @@
 /** The table of routes. It decides which route answers a request, and the OpenAPI document is made from it. */
 
-import type { User } from "../../actors/access/users.ts";
-import { didYouMean } from "../client/suggest.ts";
+import type { User } from "../../actors/messages/users.ts";
+import { didYouMean } from "../../storage/util/suggest.ts";
 import { type HttpAnswer, type HttpRequest, refusal } from "./http_message.ts";
 import type { Parameters, ValuesOf } from "./parameters.ts";
 import type { Schema } from "./openapi.ts";

@@ -1,7 +1,7 @@
 /** Remembers the slowest requests of the last minutes, with the steps that each node took for them. */
 
-import { mayDo } from "../../actors/access/users.ts";
-import type { OperatorProtocol } from "../../actors/operator/operator_protocol.ts";
+import { mayDo } from "../../actors/messages/users.ts";
+import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
 import type { ActorContext } from "../../actors/runtime/actor.ts";
 import type { Protocol } from "../../actors/runtime/messages.ts";
 import type { Span } from "../../actors/runtime/tracing.ts";

@@ -1,5 +1,5 @@
-import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
-import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import { type Span, type Traced, Tracer } from "../../actors/runtime/tracing.ts";
 import { SlowRequests } from "./slow_requests.ts";

@@ -1,8 +1,8 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { TLSSocket } from "node:tls";
-import { ByteWriter } from "../../actors/runtime/byte_writer.ts";
-import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
-import { isLoopback } from "../../actors/runtime/address.ts";
+import { ByteWriter } from "../../storage/util/byte_writer.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { isLoopback } from "../../storage/env/address.ts";
 import { type HttpAnswer, HttpError, type HttpRequest, NO_MEMORY, refusal } from "./http_message.ts";
 
 /**

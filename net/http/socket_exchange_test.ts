@@ -1,6 +1,6 @@
 import type { IncomingMessage } from "node:http";
 import { Readable } from "node:stream";
-import { assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { doubtIn, requestOf } from "./socket_exchange.ts";
 import type { HttpError, HttpRequest } from "./http_message.ts";
 

@@ -9,9 +9,9 @@
  */
 
 import type { IncomingMessage } from "node:http";
-import type { Timer } from "../../actors/runtime/environment.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
-import { RealClock } from "../../actors/runtime/real/clock.ts";
+import type { Timer } from "../../storage/env/environment.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { RealClock } from "../../storage/env/real/clock.ts";
 
 /** The most that a client may send before its login. It leaves room for a long key, and for a browser's cookies. */
 const STRANGER_BYTES = 16 * 1024;

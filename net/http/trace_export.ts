@@ -6,8 +6,8 @@
  * No request waits for the exporter. If the collector is too slow or cannot be reached, spans are dropped and counted.
  */
 
-import type { Clock, Connection, Log, Network, Timer } from "../../actors/runtime/environment.ts";
-import { concatBytes, decodeUtf8, encodeUtf8 } from "../../actors/runtime/bytes.ts";
+import type { Clock, Connection, Log, Network, Timer } from "../../storage/env/environment.ts";
+import { concatBytes, decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { Attribute, Span, TraceExportStatus, Tracer } from "../../actors/runtime/tracing.ts";
 
 /** The address where Jaeger and OpenTelemetry's collector take traces by default. */

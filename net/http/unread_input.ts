@@ -7,7 +7,7 @@
  * browsers and proxies add, are ignored.
  */
 
-import { didYouMean } from "../client/suggest.ts";
+import { didYouMean } from "../../storage/util/suggest.ts";
 import { HttpError, type HttpRequest, refusal } from "./http_message.ts";
 import type { Route } from "./route.ts";
 

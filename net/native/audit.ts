@@ -1,7 +1,7 @@
 /** Logs what administrators did and what users were forbidden to do. Each line has the field `audit`. */
 
-import type { Log, LogFields } from "../../actors/runtime/environment.ts";
-import type { OperatorProtocol } from "../../actors/operator/operator_protocol.ts";
+import type { Log, LogFields } from "../../storage/env/environment.ts";
+import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
 import type { Kind } from "../../actors/runtime/messages.ts";
 import { ADMIN_REQUESTS } from "../wire/messages/admin.ts";
 import type { AdminReply } from "../wire/messages/control.ts";

@@ -1,5 +1,5 @@
-import type { Log, LogFields } from "../../actors/runtime/environment.ts";
-import { assertEquals } from "../../actors/runtime/testing/assert.ts";
+import type { Log, LogFields } from "../../storage/env/environment.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { audit } from "./audit.ts";
 import type { AdminReply } from "../wire/messages/control.ts";
 

@@ -1,36 +1,36 @@
 /** The connection of one client. Its requests become messages to the coordinator, and the answers are sent back. */
 
-import type { Role, User } from "../../actors/access/users.ts";
-import type {
-  CoordinatorProtocol,
-  Failure,
-  GetOutcome,
-  PutBody,
-  PutOutcome,
-} from "../../actors/coordinator/coordinator_protocol.ts";
+import type { Role, User } from "../../actors/messages/users.ts";
+import {
+  type CoordinatorProtocol,
+  definitely,
+  type GetOutcome,
+  type PutBody,
+  type PutOutcome,
+} from "../../actors/messages/coordinator_protocol.ts";
+import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
 import type { ActorContext } from "../../actors/runtime/actor.ts";
-import type { LeadProtocol } from "../../actors/lead/lead_protocol.ts";
-import type { ListedItems } from "../../actors/listing/listing_protocol.ts";
-import { decodeUtf8 } from "../../actors/runtime/bytes.ts";
-import { crc32c } from "../../actors/runtime/crc32c.ts";
-import type { Timer } from "../../actors/runtime/environment.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
-import { Recent } from "../../actors/runtime/recent.ts";
+import type { LeadProtocol } from "../../actors/messages/lead_protocol.ts";
+import type { ListedItems } from "../../actors/messages/listing_protocol.ts";
+import { decodeUtf8 } from "../../storage/util/bytes.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
+import type { Timer } from "../../storage/env/environment.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { Recent } from "../../storage/util/recent.ts";
 import type { Protocol, Ref } from "../../actors/runtime/messages.ts";
 import type { Traced } from "../../actors/runtime/tracing.ts";
 import type { Channel } from "../wire/channel.ts";
 import { writeOutcome } from "../wire/wire_codec.ts";
 import type { Connections } from "./connections.ts";
-import { type Frame, WireError } from "../wire/frame.ts";
+import { type Frame, WireError } from "../wire/frames/frame.ts";
 import { ADMIN, ADMIN_REPLY, type AdminReply } from "../wire/messages/control.ts";
 import { PING, PONG } from "../wire/messages/handshake_messages.ts";
-import { definitely } from "../client/errors.ts";
-import { askOperator } from "../operator_requests.ts";
-import { askLead, BAD_CONTEXT, refusalOf, sealedItems, STOPPING } from "../port_requests.ts";
-import { validateValue } from "../client/validate.ts";
+import { askOperator } from "./operator_requests.ts";
+import { askLead, BAD_CONTEXT, refusalOf, sealedItems, STOPPING } from "../../actors/kv/kv.ts";
+import { validateValue } from "../../actors/kv/validate.ts";
 import { readMessage } from "../wire/messages/message.ts";
 import { GET, PUT } from "../wire/messages/key_messages.ts";
-import type { Ticket } from "../../actors/requests/tickets.ts";
+import type { Ticket } from "../../actors/kv/tickets.ts";
 import { InFlight, Window } from "../wire/window.ts";
 
 /** While backpressure keeps the node from reading a client's requests, it sends a pong this often as a sign of life. */

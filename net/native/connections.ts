@@ -6,13 +6,13 @@
  * so such a connection is closed.
  */
 
-import type { User } from "../../actors/access/users.ts";
-import type { NodeId } from "../../actors/objects/ids.ts";
+import type { User } from "../../actors/messages/users.ts";
+import type { NodeId } from "../../actors/dynamo/object/ids.ts";
 import type { ActorContext } from "../../actors/runtime/actor.ts";
-import type { Connection, Listener } from "../../actors/runtime/environment.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
+import type { Connection, Listener } from "../../storage/env/environment.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import type { Address } from "../../actors/runtime/messages.ts";
-import { acceptAll } from "../accept.ts";
+import { acceptAll } from "../sockets/accept.ts";
 import { Channel, reasonOf } from "../wire/channel.ts";
 import { EnvelopeCodec } from "../wire/wire_codec.ts";
 import { validateHello, validatePeer } from "../wire/handshake.ts";
@@ -24,12 +24,12 @@ import {
   type Refused,
   WELCOME,
 } from "../wire/messages/handshake_messages.ts";
-import type { About, Facts } from "../../actors/gossiper/facts.ts";
-import type { Version } from "../../actors/runtime/protocol_version.ts";
+import type { About, Facts } from "../../actors/dynamo/gossip/facts.ts";
+import type { Version } from "../../storage/util/protocol_version.ts";
 import { readMessage } from "../wire/messages/message.ts";
 import { ClientSession } from "./client_session.ts";
-import { RequestFigures } from "../request_figures.ts";
-import { ContextSeal } from "./context_seal.ts";
+import { RequestFigures } from "../../actors/kv/request_metrics.ts";
+import { ContextSeal } from "../../actors/kv/context_seal.ts";
 import {
   LISTENER_CORE,
   type ListenerOptions,
@@ -37,7 +37,7 @@ import {
   type ListenerStatus,
 } from "./listener_options.ts";
 import { PeerSession } from "./peer_session.ts";
-import { Tickets } from "../../actors/requests/tickets.ts";
+import { Tickets } from "../../actors/kv/tickets.ts";
 
 /**
  * A client that has sent nothing for this long counts as idle. At its connection limit, the node disconnects an idle

@@ -4,11 +4,11 @@
  * @module
  */
 
-import { ByteWriter } from "../../actors/runtime/byte_writer.ts";
-import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
-import { crc32c } from "../../actors/runtime/crc32c.ts";
-import { PROTOCOL_VERSION } from "../../actors/runtime/protocol_version.ts";
-import { assert, assertEquals, assertRejects } from "../../actors/runtime/testing/assert.ts";
+import { ByteWriter } from "../../storage/util/byte_writer.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
+import { PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
+import { assert, assertEquals, assertRejects } from "../../storage/util/testing/assert.ts";
 import { Simulation } from "../../actors/simulated/simulation.ts";
 import { cluster, dial } from "../testing/harness.ts";
 import { Channel } from "../wire/channel.ts";

@@ -4,15 +4,10 @@
  */
 
 import type { ActorSpec } from "../../actors/runtime/actor.ts";
-import {
-  type Endpoint,
-  type Listener,
-  type Network,
-  NetworkError,
-} from "../../actors/runtime/environment.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
+import { type Endpoint, type Listener, type Network, NetworkError } from "../../storage/env/environment.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import { periodic } from "../../actors/runtime/periodic.ts";
-import { formatAddress } from "../../actors/runtime/address.ts";
+import { formatAddress } from "../../storage/env/address.ts";
 import { Connections } from "./connections.ts";
 import type { ListenerOptions, ListenerProtocol } from "./listener_options.ts";
 

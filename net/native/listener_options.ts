@@ -1,15 +1,15 @@
 /** The messages and the options of the listener. */
 
-import type { User } from "../../actors/access/users.ts";
-import type { NodeId } from "../../actors/objects/ids.ts";
-import type { Endpoint, Listener } from "../../actors/runtime/environment.ts";
+import type { User } from "../../actors/messages/users.ts";
+import type { NodeId } from "../../actors/dynamo/object/ids.ts";
+import type { Endpoint, Listener } from "../../storage/env/environment.ts";
 import type { Envelope, TellResult } from "../../actors/runtime/messages.ts";
-import type { RequestFigures } from "../request_figures.ts";
-import type { PortProtocol } from "../../actors/coordinator/coordinator_protocol.ts";
+import type { RequestFigures } from "../../actors/kv/request_metrics.ts";
+import type { PortProtocol } from "../../actors/messages/coordinator_protocol.ts";
 import type { ControlCodec } from "../wire/control_codec.ts";
-import type { About, Facts, NodeFacts } from "../../actors/gossiper/facts.ts";
+import type { About, Facts, NodeFacts } from "../../actors/dynamo/gossip/facts.ts";
 import type { Refused } from "../wire/messages/handshake_messages.ts";
-import { ListeningEnd, type SendTimes } from "../wire/sent_at.ts";
+import { ListeningEnd, type SendTimes } from "../wire/frames/sent_at.ts";
 
 export interface ListenerStatus {
   readonly clients: number;

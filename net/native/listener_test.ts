@@ -1,21 +1,21 @@
-import { concatBytes, encodeUtf8 } from "../../actors/runtime/bytes.ts";
-import { crc32c } from "../../actors/runtime/crc32c.ts";
-import { type Network, NetworkError } from "../../actors/runtime/environment.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
-import { assert, assertEquals, assertMatch, assertRejects } from "../../actors/runtime/testing/assert.ts";
+import { concatBytes, encodeUtf8 } from "../../storage/util/bytes.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
+import { type Network, NetworkError } from "../../storage/env/environment.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { Simulation } from "../../actors/simulated/simulation.ts";
 import type { Channel } from "../wire/channel.ts";
 import { Client } from "../client/client.ts";
 import { DenamoError } from "../client/errors.ts";
-import type { Frame } from "../wire/frame.ts";
-import { FrameReader } from "../wire/frame_reader.ts";
-import { FrameWriter } from "../wire/frame_writer.ts";
+import type { Frame } from "../wire/frames/frame.ts";
+import { FrameReader } from "../wire/frames/frame_reader.ts";
+import { FrameWriter } from "../wire/frames/frame_writer.ts";
 import { ABOUT, HELLO, PING, PONG, REFUSED, WELCOME } from "../wire/messages/handshake_messages.ts";
-import { PROTOCOL_VERSION } from "../../actors/runtime/protocol_version.ts";
+import { PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
 import { listen } from "./listener.ts";
 import { type Message, readMessage, writeMessage } from "../wire/messages/message.ts";
 import { DONE, FAILED, GET, GOT, PUT } from "../wire/messages/key_messages.ts";
-import type { PutBody } from "../../actors/coordinator/coordinator_protocol.ts";
+import type { PutBody } from "../../actors/messages/coordinator_protocol.ts";
 import { Window } from "../wire/window.ts";
 import {
   addressOf,
@@ -28,7 +28,7 @@ import {
   TestNode,
   writeAll,
 } from "../testing/harness.ts";
-import { partitionOf } from "../../actors/ring_manager/ring.ts";
+import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
 
 const key = encodeUtf8("k");
 

@@ -1,10 +1,10 @@
 /** The connection to one member. `peers.ts` explains when it is opened. */
 
-import type { Facts, NodeFacts, ProcessStart } from "../../actors/gossiper/facts.ts";
-import type { NodeId } from "../../actors/objects/ids.ts";
+import type { Facts, NodeFacts, ProcessStart } from "../../actors/dynamo/gossip/facts.ts";
+import type { NodeId } from "../../actors/dynamo/object/ids.ts";
 import type { ActorContext } from "../../actors/runtime/actor.ts";
-import { type Connection, NetworkError, type Timer } from "../../actors/runtime/environment.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
+import { type Connection, NetworkError, type Timer } from "../../storage/env/environment.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import type { Envelope, Protocol } from "../../actors/runtime/messages.ts";
 import { Channel, reasonOf } from "../wire/channel.ts";
 import type { EnvelopeCodec } from "../wire/wire_codec.ts";

@@ -3,11 +3,11 @@
  * A faulty peer could otherwise crash an actor, or make it store a record that nobody can read or deliver.
  */
 
-import type { PutRequest } from "../../actors/coordinator/coordinator_protocol.ts";
-import type { ReplicaRequest } from "../../actors/replica_store/key_requests.ts";
-import type { TreeProtocol } from "../../actors/replica_store/tree_protocol.ts";
-import { partitionOf } from "../../actors/ring_manager/ring.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
+import type { PutRequest } from "../../actors/messages/coordinator_protocol.ts";
+import type { ReplicaRequest } from "../../actors/messages/key_requests.ts";
+import type { TreeProtocol } from "../../actors/messages/tree_protocol.ts";
+import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import type { Body, Envelope } from "../../actors/runtime/messages.ts";
 
 /** Returns a description of what is wrong with a peer's message, or null. `partitions` is the partition count. */

@@ -1,7 +1,7 @@
-import { partitionOf } from "../../actors/ring_manager/ring.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
+import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import type { Envelope } from "../../actors/runtime/messages.ts";
-import { assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { faultOf } from "./peer_checks.ts";
 import { CONTROL } from "../wire/registry.ts";
 

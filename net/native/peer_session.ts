@@ -1,14 +1,14 @@
 /** The connection of one peer. Each message goes to the actor to which it is addressed, with the peer as its sender. */
 
-import type { Log } from "../../actors/runtime/environment.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
+import type { Log } from "../../storage/env/environment.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import type { Address, Envelope, TellResult } from "../../actors/runtime/messages.ts";
-import { ShapeError } from "../../actors/runtime/shape.ts";
+import { ShapeError } from "../../storage/util/shape.ts";
 import type { Channel } from "../wire/channel.ts";
 import type { EnvelopeCodec } from "../wire/wire_codec.ts";
-import type { Frame } from "../wire/frame.ts";
+import type { Frame } from "../wire/frames/frame.ts";
 import { PING, PONG } from "../wire/messages/handshake_messages.ts";
-import type { Facts } from "../../actors/gossiper/facts.ts";
+import type { Facts } from "../../actors/dynamo/gossip/facts.ts";
 import { readMessage } from "../wire/messages/message.ts";
 import type { ListenerOptions } from "./listener_options.ts";
 import { faultOf } from "./peer_checks.ts";

@@ -8,18 +8,18 @@
  * refused, so that a coordinator turns to another replica at once, and not at its deadline. No message is sent twice:
  * messages on a connection that breaks are lost, and the callback `onPeer` reports this.
  *
- * This node connects to a member at its last known address (`actors/gossiper/addresses.ts`). Another member may have
- * taken over that address. If this node dials member A and member B answers, it saves the address as B's. While B is
- * connected there, this node does not dial A at that address.
+ * This node connects to a member at its last known address (`actors/dynamo/gossip/addresses.ts`). Another member may
+ * have taken over that address. If this node dials member A and member B answers, it saves the address as B's. While B
+ * is connected there, this node does not dial A at that address.
  *
  * A member that has left the cluster may still have client requests under way. So for a while, it still gets answers
  * over the open connection.
  */
 
-import type { NodeId } from "../../actors/objects/ids.ts";
-import type { Member, Ring } from "../../actors/ring_manager/ring.ts";
+import type { NodeId } from "../../actors/dynamo/object/ids.ts";
+import type { Member, Ring } from "../../actors/dynamo/ring/ring.ts";
 import type { ActorContext, ActorSpec } from "../../actors/runtime/actor.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import { periodic } from "../../actors/runtime/periodic.ts";
 import type { Envelope, Transport } from "../../actors/runtime/messages.ts";
 import type { ControlCodec } from "../wire/control_codec.ts";

@@ -1,15 +1,15 @@
-import type { ReplicaRead } from "../../actors/replica_store/key_requests.ts";
-import type { PutRequest } from "../../actors/coordinator/coordinator_protocol.ts";
-import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
-import type { Connection, Network } from "../../actors/runtime/environment.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
+import type { ReplicaRead } from "../../actors/messages/key_requests.ts";
+import type { PutRequest } from "../../actors/messages/coordinator_protocol.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import type { Connection, Network } from "../../storage/env/environment.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import { AskError, type Envelope } from "../../actors/runtime/messages.ts";
-import { assert, assertEquals, assertRejects, assertThrows } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertRejects, assertThrows } from "../../storage/util/testing/assert.ts";
 import { Simulation } from "../../actors/simulated/simulation.ts";
 import { Channel } from "../wire/channel.ts";
 import { greet, HandshakeRefused } from "../wire/greet.ts";
-import type { NodeFacts } from "../../actors/gossiper/facts.ts";
-import { PROTOCOL_VERSION } from "../../actors/runtime/protocol_version.ts";
+import type { NodeFacts } from "../../actors/dynamo/gossip/facts.ts";
+import { PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
 import { ADMIN, CONTROL } from "../wire/messages/control.ts";
 import { READ, READ_ANSWER, WRITE } from "../wire/messages/replicas.ts";
 import { HELLO, REFUSED } from "../wire/messages/handshake_messages.ts";
@@ -25,7 +25,7 @@ import {
   TestNode,
   WRITTEN,
 } from "../testing/harness.ts";
-import { partitionOf } from "../../actors/ring_manager/ring.ts";
+import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
 
 const key = encodeUtf8("k");
 const place = { partition: partitionOf(key, 8), epoch: 7 };

@@ -9,25 +9,26 @@ import type {
   GetRequest,
   PutOutcome,
   PutRequest,
-} from "../../actors/coordinator/coordinator_protocol.ts";
-import type { ReplicaStoreProtocol } from "../../actors/replica_store/store_protocol.ts";
-import { HASH_NAME, type Ring } from "../../actors/ring_manager/ring.ts";
-import type { Connection, Environment } from "../../actors/runtime/environment.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
+} from "../../actors/messages/coordinator_protocol.ts";
+import type { ReplicaStoreProtocol } from "../../actors/messages/store_protocol.ts";
+import { HASH_NAME, type Ring } from "../../actors/dynamo/ring/ring.ts";
+import type { Connection, Environment } from "../../storage/env/environment.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import type { Envelope, Handlers, Protocol, Transport } from "../../actors/runtime/messages.ts";
-import { bytes, integer, record } from "../../actors/runtime/shape.ts";
-import { type ActorSpec, ActorSystem } from "../../actors/runtime/mod.ts";
+import { bytes, integer, record } from "../../storage/util/shape.ts";
+import type { ActorSpec } from "../../actors/runtime/actor.ts";
 import { Simulation } from "../../actors/simulated/simulation.ts";
 import { Channel } from "../wire/channel.ts";
 import { Client } from "../client/client.ts";
 import { ControlCodec, type ControlRegistry } from "../wire/control_codec.ts";
 import { greet } from "../wire/greet.ts";
-import type { About, NodeFacts } from "../../actors/gossiper/facts.ts";
-import { PROTOCOL_VERSION } from "../../actors/runtime/protocol_version.ts";
+import type { About, NodeFacts } from "../../actors/dynamo/gossip/facts.ts";
+import { PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
 import { listener } from "../native/listener.ts";
 import type { ListenerOptions, ListenerProtocol } from "../native/listener_options.ts";
 import type { PeerEvent } from "../native/peer.ts";
 import { peers, type PeersProtocol } from "../native/peers.ts";
+import { ActorSystem } from "../../actors/runtime/system.ts";
 
 /** The id of node `i`. */
 export function idOf(i: number): string {

@@ -3,14 +3,14 @@
  * together. While they are being sent, the next frames are collected.
  */
 
-import { type Clock, type Connection, NetworkError, type Timer } from "../../actors/runtime/environment.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
-import { type Frame, WireError } from "./frame.ts";
-import { FrameReader } from "./frame_reader.ts";
-import { FrameWriter } from "./frame_writer.ts";
-import type { Version } from "../../actors/runtime/protocol_version.ts";
+import { type Clock, type Connection, NetworkError, type Timer } from "../../storage/env/environment.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { type Frame, WireError } from "./frames/frame.ts";
+import { FrameReader } from "./frames/frame_reader.ts";
+import { FrameWriter } from "./frames/frame_writer.ts";
+import type { Version } from "../../storage/util/protocol_version.ts";
 import { type Header, type Message, writeMessage } from "./messages/message.ts";
-import { DiallingEnd, type SendTimes } from "./sent_at.ts";
+import { DiallingEnd, type SendTimes } from "./frames/sent_at.ts";
 
 /** A socket write that takes this long has waited for the peer to read. When it ends, the peer is known to be alive. */
 const WAITED_MS = 1;

@@ -1,9 +1,9 @@
-import { LIMITS } from "../../actors/runtime/limits.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import type { Envelope } from "../../actors/runtime/messages.ts";
-import { type Messages, type Shape, shape, ShapeError } from "../../actors/runtime/shape.ts";
+import { type Messages, type Shape, shape, ShapeError } from "../../storage/util/shape.ts";
 import type { Traced } from "../../actors/runtime/tracing.ts";
-import type { Frame } from "./frame.ts";
-import type { FrameWriter } from "./frame_writer.ts";
+import type { Frame } from "./frames/frame.ts";
+import type { FrameWriter } from "./frames/frame_writer.ts";
 import { CONTROL, CONTROL_REPLY } from "./messages/control.ts";
 import { readMessage, traced, writeMessage } from "./messages/message.ts";
 

@@ -5,13 +5,13 @@ import {
   type Environment,
   type Network,
   NetworkError,
-} from "../../actors/runtime/environment.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
-import { parseAddress } from "../../actors/runtime/address.ts";
+} from "../../storage/env/environment.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { parseAddress } from "../../storage/env/address.ts";
 import { Channel } from "./channel.ts";
-import { type Frame, WireError } from "./frame.ts";
-import type { Facts, NodeFacts, ProcessStart } from "../../actors/gossiper/facts.ts";
-import { PROTOCOL_VERSION, type Version } from "../../actors/runtime/protocol_version.ts";
+import { type Frame, WireError } from "./frames/frame.ts";
+import type { Facts, NodeFacts, ProcessStart } from "../../actors/dynamo/gossip/facts.ts";
+import { PROTOCOL_VERSION, type Version } from "../../storage/util/protocol_version.ts";
 import { HELLO, REFUSED, type Refused, WELCOME } from "./messages/handshake_messages.ts";
 import { readMessage } from "./messages/message.ts";
 

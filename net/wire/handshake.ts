@@ -4,8 +4,8 @@
  */
 
 import type { Hello, Refused } from "./messages/handshake_messages.ts";
-import type { Facts, NodeFacts } from "../../actors/gossiper/facts.ts";
-import type { Version } from "../../actors/runtime/protocol_version.ts";
+import type { Facts, NodeFacts } from "../../actors/dynamo/gossip/facts.ts";
+import type { Version } from "../../storage/util/protocol_version.ts";
 
 /** Validate the first message of a new connection. Returns a refusal, or the protocol version to use. */
 export function validateHello({ version: theirs, facts }: Hello, own: NodeFacts): Refused | Version {

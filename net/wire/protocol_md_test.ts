@@ -1,14 +1,15 @@
-import { concatBytes, encodeUtf8, fromHex } from "../../actors/runtime/bytes.ts";
-import { crc32c } from "../../actors/runtime/crc32c.ts";
-import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { concatBytes, encodeUtf8, fromHex } from "../../storage/util/bytes.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { MESSAGES } from "../testing/messages.ts";
-import { FrameReader } from "./frame_reader.ts";
-import { FrameWriter } from "./frame_writer.ts";
+import { FrameReader } from "./frames/frame_reader.ts";
+import { FrameWriter } from "./frames/frame_writer.ts";
 import { REFUSAL_CODES } from "./messages/handshake_messages.ts";
-import { PROTOCOL_VERSION } from "../../actors/runtime/protocol_version.ts";
+import { PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
 import { type Message, readMessage, writeMessage } from "./messages/message.ts";
 import { DONE, PUT } from "./messages/key_messages.ts";
-import { FAILURE_CODES, type PutBody } from "../../actors/coordinator/coordinator_protocol.ts";
+import type { PutBody } from "../../actors/messages/coordinator_protocol.ts";
+import { FAILURE_CODES } from "../../actors/dynamo/quorum/failure.ts";
 
 /** Removes the padding that `deno fmt` adds to tables. */
 const TABLES = (text: string) => text.replaceAll(/ +/g, " ");

@@ -1,12 +1,12 @@
-import { equalBytes } from "../../actors/runtime/bytes.ts";
-import { crc32c } from "../../actors/runtime/crc32c.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
-import { realEnvironment } from "../../actors/runtime/real/mod.ts";
-import { assert, assertEquals, assertMatch, assertRejects } from "../../actors/runtime/testing/assert.ts";
+import { equalBytes } from "../../storage/util/bytes.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { realEnvironment } from "../sockets/real_environment.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { Client } from "../client/client.ts";
 import { DenamoError } from "../client/errors.ts";
 import { idOf, ringOf, TestNode, WRITTEN } from "../testing/harness.ts";
-import { partitionOf } from "../../actors/ring_manager/ring.ts";
+import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
 
 Deno.test("real sockets: values up to the size limit, and 1,000 calls at the same time, work", async () => {
   let port = 0;

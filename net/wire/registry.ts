@@ -1,16 +1,16 @@
 /** All messages that actors of different nodes may exchange, except requests for keys. */
 
-import { ACCESS_MESSAGES } from "../../actors/access/access_protocol.ts";
-import { GOSSIPER_MESSAGES } from "../../actors/gossiper/gossiper_protocol.ts";
-import { HINT_STORE_MESSAGES } from "../../actors/handoff/handoff_protocol.ts";
-import { LEAD_MESSAGES } from "../../actors/lead/lead_protocol.ts";
-import { OPERATOR_MESSAGES } from "../../actors/operator/operator_protocol.ts";
-import { COLLECTOR_MESSAGES } from "../../actors/repair/collection_core.ts";
-import { REPLICA_STORE_MESSAGES } from "../../actors/replica_store/store_protocol.ts";
-import { REMOVAL_MESSAGES } from "../../actors/replica_store/removal_protocol.ts";
-import { TREE_MESSAGES } from "../../actors/replica_store/tree_protocol.ts";
-import { RING_MANAGER_MESSAGES } from "../../actors/ring_manager/ring_protocol.ts";
-import { REDIS_PORT_MESSAGES } from "../resp/redis_port.ts";
+import { ACCESS_MESSAGES } from "../../actors/messages/access_protocol.ts";
+import { GOSSIPER_MESSAGES } from "../../actors/messages/gossiper_protocol.ts";
+import { HINT_STORE_MESSAGES } from "../../actors/messages/handoff_protocol.ts";
+import { LEAD_MESSAGES } from "../../actors/messages/lead_protocol.ts";
+import { OPERATOR_MESSAGES } from "../../actors/messages/operator_protocol.ts";
+import { COLLECTOR_MESSAGES } from "../../actors/messages/collection_core.ts";
+import { REPLICA_STORE_MESSAGES } from "../../actors/messages/store_protocol.ts";
+import { REMOVAL_MESSAGES } from "../../actors/messages/removal_protocol.ts";
+import { TREE_MESSAGES } from "../../actors/messages/tree_protocol.ts";
+import { RING_MANAGER_MESSAGES } from "../../actors/messages/ring_protocol.ts";
+import { REDIS_PORT_MESSAGES } from "../../actors/messages/redis_port_protocol.ts";
 
 export const CONTROL = {
   access: ACCESS_MESSAGES,

@@ -1,11 +1,11 @@
 /** Connections that are secured with a cluster's secret, or with the password of a user. */
 
-import type { Log, Network } from "../../actors/runtime/environment.ts";
-import type { Keys } from "../../actors/runtime/real/credentials.ts";
-import type { SecureNetwork } from "../../actors/runtime/real/secure_network.ts";
-import { concatBytes } from "../../actors/runtime/bytes.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
-import { FrameWriter } from "./frame_writer.ts";
+import type { Log, Network } from "../../storage/env/environment.ts";
+import type { Keys } from "../sockets/credentials.ts";
+import type { SecureNetwork } from "../sockets/secure_network.ts";
+import { concatBytes } from "../../storage/util/bytes.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { FrameWriter } from "./frames/frame_writer.ts";
 import { REFUSED } from "./messages/handshake_messages.ts";
 import { writeMessage } from "./messages/message.ts";
 
@@ -31,8 +31,8 @@ export async function secured<E extends { readonly network: Network; readonly lo
   }
   // Load the code for encryption only when it is needed.
   const [{ SecureNetwork }, { credentialsOf, credentialsOfUser }] = await Promise.all([
-    import("../../actors/runtime/real/secure_network.ts"),
-    import("../../actors/runtime/real/credentials.ts"),
+    import("../sockets/secure_network.ts"),
+    import("../sockets/credentials.ts"),
   ]);
   const credentials = user === undefined ? await credentialsOf(keys) : credentialsOfUser(authority!, user);
   const network = new SecureNetwork(credentials, environment.log);
@@ -65,6 +65,6 @@ export async function renew(environment: { readonly network: Network }, keys: Ke
   if (network === undefined) {
     throw new Error("a node that was started without a secret cannot be given one later");
   }
-  const { credentialsOf } = await import("../../actors/runtime/real/credentials.ts");
+  const { credentialsOf } = await import("../sockets/credentials.ts");
   network.renew(await credentialsOf(keys));
 }

@@ -8,7 +8,7 @@
  * it, and knows that no node has executed it.
  */
 
-import { LIMITS } from "../../actors/runtime/limits.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 
 /** Limits the number of in-flight requests on one connection. The limit starts low and grows with every answer. */
 export class Window {

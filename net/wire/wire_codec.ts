@@ -1,10 +1,10 @@
-import type { CoordinatorProtocol, PutRequest } from "../../actors/coordinator/coordinator_protocol.ts";
-import type { Keep } from "../../actors/replica_store/key_requests.ts";
-import type { ReplicaStoreProtocol } from "../../actors/replica_store/store_protocol.ts";
+import type { CoordinatorProtocol, PutRequest } from "../../actors/messages/coordinator_protocol.ts";
+import type { Keep } from "../../actors/messages/key_requests.ts";
+import type { ReplicaStoreProtocol } from "../../actors/messages/store_protocol.ts";
 import type { Address, Body, Envelope, Kind } from "../../actors/runtime/messages.ts";
 import { type ControlCodec, remaining } from "./control_codec.ts";
-import { type Frame, WireError } from "./frame.ts";
-import type { FrameWriter } from "./frame_writer.ts";
+import { type Frame, WireError } from "./frames/frame.ts";
+import type { FrameWriter } from "./frames/frame_writer.ts";
 import { CONTROL, CONTROL_REPLY } from "./messages/control.ts";
 import { readMessage, traced, writeMessage } from "./messages/message.ts";
 import { KEEP, READ, READ_ANSWER, READ_HINT, STORED, WRITE, WRITE_ANSWER } from "./messages/replicas.ts";

@@ -1,20 +1,20 @@
 import fc from "fast-check";
-import type { ReadAnswer, WriteAnswer } from "../../actors/replica_store/key_requests.ts";
-import { concatBytes } from "../../actors/runtime/bytes.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
-import { assert, assertEquals, assertThrows } from "../../actors/runtime/testing/assert.ts";
+import type { ReadAnswer, WriteAnswer } from "../../actors/dynamo/quorum/answers.ts";
+import { concatBytes } from "../../storage/util/bytes.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { assert, assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
 import { MESSAGES, RESERVED } from "../testing/messages.ts";
-import { type Frame, WireError } from "./frame.ts";
-import { FrameReader } from "./frame_reader.ts";
-import { FrameWriter } from "./frame_writer.ts";
-import { DiallingEnd, ListeningEnd } from "./sent_at.ts";
+import { type Frame, WireError } from "./frames/frame.ts";
+import { FrameReader } from "./frames/frame_reader.ts";
+import { FrameWriter } from "./frames/frame_writer.ts";
+import { DiallingEnd, ListeningEnd } from "./frames/sent_at.ts";
 import { ADMIN, ADMIN_REPLY, CONTROL, CONTROL_REPLY } from "./messages/control.ts";
 import { ABOUT, HELLO, PING, PONG, REFUSAL_CODES, REFUSED, WELCOME } from "./messages/handshake_messages.ts";
-import { PROTOCOL_VERSION } from "../../actors/runtime/protocol_version.ts";
+import { PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
 import { type Message, readMessage, writeMessage } from "./messages/message.ts";
 import { KEEP, READ, READ_ANSWER, READ_HINT, STORED, WRITE, WRITE_ANSWER } from "./messages/replicas.ts";
 import { DONE, FAILED, GET, GOT, PUT } from "./messages/key_messages.ts";
-import { FAILURE_CODES } from "../../actors/coordinator/coordinator_protocol.ts";
+import { FAILURE_CODES } from "../../actors/dynamo/quorum/failure.ts";
 
 /** Encode a message as one frame. */
 function bytesOf<T>(

@@ -6,8 +6,8 @@
  */
 
 import { crc32 } from "node:zlib";
-import { putU32, putU64, u16At, u32At, u64At } from "../../actors/runtime/bytes.ts";
-import type { Change } from "../engine.ts";
+import { putU32, putU64, u16At, u32At, u64At } from "../util/bytes.ts";
+import type { Change } from "../engine/engine.ts";
 import { BY_REFERENCE_BYTES } from "../journal/batch.ts";
 import { RECORD_HEADER_BYTES } from "../journal/format.ts";
 import type { FoundRecord } from "../journal/reader.ts";
@@ -18,7 +18,7 @@ import {
   REMOVED,
   STORE_ID_BYTES,
   STORE_ID_RECORD,
-} from "../log_records.ts";
+} from "../journal/log_records.ts";
 
 const CRC_BYTES = 4;
 /** Size of the checksum and the sequence number at the beginning of each encoded change. */

@@ -1,8 +1,8 @@
 import fc from "fast-check";
-import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
-import type { Change } from "../engine.ts";
+import { assert, assertEquals } from "../util/testing/assert.ts";
+import type { Change } from "../engine/engine.ts";
 import { BY_REFERENCE_BYTES } from "../journal/batch.ts";
-import { REMOVED } from "../log_records.ts";
+import { REMOVED } from "../journal/log_records.ts";
 import { changeBytes, decodeChanges, dropOf, encodeChanges, isChange, NOTHING } from "./change_codec.ts";
 
 const change: fc.Arbitrary<Change> = fc.oneof(

@@ -9,8 +9,8 @@
  * @module
  */
 
-import { toHex } from "../../actors/runtime/bytes.ts";
-import { type Cleanable, Cleaner, type CleanerOptions } from "../cleaner.ts";
+import { toHex } from "../util/bytes.ts";
+import { type Cleanable, Cleaner, type CleanerOptions } from "../journal/cleaner.ts";
 import {
   type Change,
   checkChanges,
@@ -22,12 +22,12 @@ import {
   type ReclaimOptions,
   type ScanOptions,
   type ScanPage,
-} from "../engine.ts";
-import { asEngineError } from "../files.ts";
+} from "../engine/engine.ts";
+import { asEngineError } from "../engine/files.ts";
 import { type Journal, openJournal } from "../journal/journal.ts";
 import { READ_TRIES } from "../journal/reader.ts";
-import { appendStoreId, CHANGES_RECORD, newStoreId, REMOVED, type StoreId } from "../log_records.ts";
-import { OpenFiles } from "../open_files.ts";
+import { appendStoreId, CHANGES_RECORD, newStoreId, REMOVED, type StoreId } from "../journal/log_records.ts";
+import { OpenFiles } from "../engine/open_files.ts";
 import { changeBytes, decodeRecord, dropOf, encodeChanges, isChange, NOTHING } from "./change_codec.ts";
 import { HINT_SUFFIX } from "./hint.ts";
 import { Hints } from "./hints.ts";

@@ -1,8 +1,8 @@
-import { equalBytes } from "../../actors/runtime/bytes.ts";
-import { assert, assertEquals, assertRejects } from "../../actors/runtime/testing/assert.ts";
-import { DiskError } from "../../actors/runtime/environment.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
-import { EngineError } from "../engine.ts";
+import { equalBytes } from "../util/bytes.ts";
+import { assert, assertEquals, assertRejects } from "../util/testing/assert.ts";
+import { DiskError } from "../env/environment.ts";
+import { LIMITS } from "../util/limits.ts";
+import { EngineError } from "../engine/engine.ts";
 import { openJournal } from "../journal/journal.ts";
 import { formatExample } from "../testing/format_example.ts";
 import { type SimulatedWorld, simulatedWorld, turnsWithReads } from "../testing/worlds.ts";

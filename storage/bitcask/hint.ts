@@ -6,12 +6,12 @@
  */
 
 import { crc32 } from "node:zlib";
-import { ByteReader } from "../../actors/runtime/byte_reader.ts";
-import { ByteWriter } from "../../actors/runtime/byte_writer.ts";
-import { encodeUtf8, equalBytes, u32At, u64At } from "../../actors/runtime/bytes.ts";
-import { checkFormat } from "../files.ts";
+import { ByteReader } from "../util/byte_reader.ts";
+import { ByteWriter } from "../util/byte_writer.ts";
+import { encodeUtf8, equalBytes, u32At, u64At } from "../util/bytes.ts";
+import { checkFormat } from "../engine/files.ts";
 import { SEGMENT_HEADER_BYTES } from "../journal/format.ts";
-import { STORE_ID_BYTES } from "../log_records.ts";
+import { STORE_ID_BYTES } from "../journal/log_records.ts";
 import type { Content, Placed } from "./change_codec.ts";
 
 export const HINT_SUFFIX = ".hint";

@@ -1,9 +1,9 @@
 import fc from "fast-check";
-import { concatBytes } from "../../actors/runtime/bytes.ts";
-import { assert, assertEquals, assertThrows } from "../../actors/runtime/testing/assert.ts";
+import { concatBytes } from "../util/bytes.ts";
+import { assert, assertEquals, assertThrows } from "../util/testing/assert.ts";
 import { crc32 } from "node:zlib";
-import { EngineError } from "../engine.ts";
-import { REMOVED } from "../log_records.ts";
+import { EngineError } from "../engine/engine.ts";
+import { REMOVED } from "../journal/log_records.ts";
 import { formatExample } from "../testing/format_example.ts";
 import type { Placed } from "./change_codec.ts";
 import { decodeHint, HINT_HEADER_BYTES, HintEncoder, hintEntries } from "./hint.ts";

@@ -7,16 +7,16 @@
  * @module
  */
 
-import { equalBytes } from "../../actors/runtime/bytes.ts";
-import { DiskError, type DiskFile } from "../../actors/runtime/environment.ts";
-import { sleep } from "../../actors/runtime/periodic.ts";
-import { type Damage, EngineError } from "../engine.ts";
-import { asEngineError, tryRemove, writeAll } from "../files.ts";
+import { equalBytes } from "../util/bytes.ts";
+import { DiskError, type DiskFile } from "../env/environment.ts";
+import { sleep } from "../env/sleep.ts";
+import { type Damage, EngineError } from "../engine/engine.ts";
+import { asEngineError, tryRemove, writeAll } from "../engine/files.ts";
 import type { Journal } from "../journal/journal.ts";
 import type { JournalOptions, SegmentIdentity } from "../journal/options.ts";
 import { READ_TRIES } from "../journal/reader.ts";
 import { segmentPath } from "../journal/segments.ts";
-import type { StoreId } from "../log_records.ts";
+import type { StoreId } from "../journal/log_records.ts";
 import { decodeRecord } from "./change_codec.ts";
 import { decodeHint, type Hint, HINT_HEADER_BYTES, HINT_SUFFIX, HintEncoder, hintEntries } from "./hint.ts";
 import { Keydir } from "./keydir.ts";

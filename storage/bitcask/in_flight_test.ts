@@ -1,4 +1,4 @@
-import { assertEquals, assertStrictEquals } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals, assertStrictEquals } from "../util/testing/assert.ts";
 import { InFlight } from "./in_flight.ts";
 
 const record = (n: number) => Uint8Array.of(n);

@@ -10,7 +10,7 @@
 import { grown, GROWTH } from "../keys/arena.ts";
 import { KeyIndex } from "../keys/key_index.ts";
 import { hashKey } from "../keys/key_table.ts";
-import { REMOVED } from "../log_records.ts";
+import { REMOVED } from "../journal/log_records.ts";
 import { changeBytes, type Placed } from "./change_codec.ts";
 
 /** How much of a segment is still in use. */

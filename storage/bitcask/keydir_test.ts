@@ -1,9 +1,9 @@
 import v8 from "node:v8";
 import vm from "node:vm";
 import fc from "fast-check";
-import { compareBytes, toHex } from "../../actors/runtime/bytes.ts";
-import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
-import { REMOVED } from "../log_records.ts";
+import { compareBytes, toHex } from "../util/bytes.ts";
+import { assert, assertEquals } from "../util/testing/assert.ts";
+import { REMOVED } from "../journal/log_records.ts";
 import { changeBytes, type Placed } from "./change_codec.ts";
 import { Keydir } from "./keydir.ts";
 

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { ByteWriter } from "../../actors/runtime/byte_writer.ts";
-import { putBytes } from "../../actors/runtime/bytes.ts";
-import { crc32c } from "../../actors/runtime/crc32c.ts";
+import { ByteWriter } from "../util/byte_writer.ts";
+import { putBytes } from "../util/bytes.ts";
+import { crc32c } from "../util/crc32c.ts";
 import { ALIGNMENT_BYTES, putRecordHeader, RECORD_HEADER_BYTES, recordBytes } from "./format.ts";
 
 /** The usual maximum size of a buffer (slab) into which small pieces of records are copied before they are written. */

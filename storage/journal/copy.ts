@@ -11,10 +11,10 @@
  * @module
  */
 
-import { type Disk, DiskError, type DiskFile } from "../../actors/runtime/environment.ts";
-import { sleep } from "../../actors/runtime/periodic.ts";
-import { EngineError } from "../engine.ts";
-import { makeDurableDirectory, writeAll } from "../files.ts";
+import { type Disk, DiskError, type DiskFile } from "../env/environment.ts";
+import { sleep } from "../env/sleep.ts";
+import { EngineError } from "../engine/engine.ts";
+import { makeDurableDirectory, writeAll } from "../engine/files.ts";
 import { BY_REFERENCE_BYTES, RecordBuffer } from "./batch.ts";
 import { END_RECORD, newSegment, SEGMENT_HEADER_BYTES } from "./format.ts";
 import type { JournalOptions, LossRecord, SegmentIdentity } from "./options.ts";

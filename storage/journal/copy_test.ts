@@ -1,6 +1,6 @@
-import type { Disk } from "../../actors/runtime/environment.ts";
-import { assert, assertEquals, assertRejects } from "../../actors/runtime/testing/assert.ts";
-import { EngineError } from "../engine.ts";
+import type { Disk } from "../env/environment.ts";
+import { assert, assertEquals, assertRejects } from "../util/testing/assert.ts";
+import { EngineError } from "../engine/engine.ts";
 import { type Journal, openJournal } from "./journal.ts";
 import { type SimulatedWorld, simulatedWorld } from "../testing/worlds.ts";
 

@@ -5,9 +5,9 @@
  * @module
  */
 
-import { ByteWriter } from "../../actors/runtime/byte_writer.ts";
-import { concatBytes, encodeUtf8, equalBytes, putU32, u32At } from "../../actors/runtime/bytes.ts";
-import { crc32c } from "../../actors/runtime/crc32c.ts";
+import { ByteWriter } from "../util/byte_writer.ts";
+import { concatBytes, encodeUtf8, equalBytes, putU32, u32At } from "../util/bytes.ts";
+import { crc32c } from "../util/crc32c.ts";
 
 /**
  * The version of the format that this code writes and reads. Every data directory has journals, so this version also

@@ -16,10 +16,10 @@
  * @module
  */
 
-import type { Lock } from "../../actors/runtime/environment.ts";
-import { sleep } from "../../actors/runtime/periodic.ts";
-import { type Damage, passes } from "../engine.ts";
-import { asEngineError, isExhausted, makeDurableDirectory } from "../files.ts";
+import type { Lock } from "../env/environment.ts";
+import { sleep } from "../env/sleep.ts";
+import { type Damage, passes } from "../engine/engine.ts";
+import { asEngineError, isExhausted, makeDurableDirectory } from "../engine/files.ts";
 import { copySegments, makeCopy, refuseUnfinished } from "./copy.ts";
 import { recover, type Recovered } from "./open.ts";
 import type { JournalOptions, Replay, SegmentIdentity } from "./options.ts";

@@ -1,14 +1,14 @@
 import fc from "fast-check";
-import { equalBytes } from "../../actors/runtime/bytes.ts";
-import { DiskError } from "../../actors/runtime/environment.ts";
+import { equalBytes } from "../util/bytes.ts";
+import { DiskError } from "../env/environment.ts";
 import {
   assert,
   assertEquals,
   assertRejects,
   assertStrictEquals,
   assertThrows,
-} from "../../actors/runtime/testing/assert.ts";
-import { type Damage, EngineError, type SyncPolicy } from "../engine.ts";
+} from "../util/testing/assert.ts";
+import { type Damage, EngineError, type SyncPolicy } from "../engine/engine.ts";
 import { type Journal, openJournal } from "./journal.ts";
 import { BY_REFERENCE_BYTES } from "./batch.ts";
 import { END_RECORD, newSegment, RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES } from "./format.ts";
@@ -505,7 +505,7 @@ Deno.test("FAULTS 46: a second process cannot open the journal", async () => {
 
 /** Opens a journal with a segment of this format. Checks that it is refused and stays untouched. */
 async function refusalOfFormat(format: number): Promise<EngineError> {
-  const { crc32c } = await import("../../actors/runtime/crc32c.ts");
+  const { crc32c } = await import("../util/crc32c.ts");
   const world = await written(20, 1, 512);
   const path = "data/store/0000000003.log";
   const bytes = fileOf(world, path).slice();

@@ -15,9 +15,9 @@
  * @module
  */
 
-import type { Disk, DiskFile } from "../../actors/runtime/environment.ts";
-import { type Damage, EngineError } from "../engine.ts";
-import { checkFormat, keepDamaged, wasDamaged } from "../files.ts";
+import type { Disk, DiskFile } from "../env/environment.ts";
+import { type Damage, EngineError } from "../engine/engine.ts";
+import { checkFormat, keepDamaged, wasDamaged } from "../engine/files.ts";
 import { copyRecords } from "./copy.ts";
 import { FORMAT_VERSION, newSegment, SEGMENT_HEADER_BYTES, type SegmentHeader } from "./format.ts";
 import type { JournalOptions, LossRecord, Replay, SegmentIdentity } from "./options.ts";

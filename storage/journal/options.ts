@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { Environment } from "../../actors/runtime/environment.ts";
-import type { SyncPolicy } from "../engine.ts";
+import type { Environment } from "../env/environment.ts";
+import type { SyncPolicy } from "../engine/engine.ts";
 
 export interface JournalOptions extends Pick<Environment, "disk" | "clock" | "random" | "log"> {
   readonly directory: string;

@@ -18,8 +18,8 @@
  * @module
  */
 
-import { crc32c } from "../../actors/runtime/crc32c.ts";
-import type { DiskFile } from "../../actors/runtime/environment.ts";
+import { crc32c } from "../util/crc32c.ts";
+import type { DiskFile } from "../env/environment.ts";
 import {
   ALIGNMENT_BYTES,
   decodeRecordHeader,

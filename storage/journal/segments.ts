@@ -8,9 +8,9 @@
  * @module
  */
 
-import { crc32c } from "../../actors/runtime/crc32c.ts";
-import { type Disk, DiskError, type DiskFile } from "../../actors/runtime/environment.ts";
-import { asEngineError, isExhausted, tryRemove, writeAll } from "../files.ts";
+import { crc32c } from "../util/crc32c.ts";
+import { type Disk, DiskError, type DiskFile } from "../env/environment.ts";
+import { asEngineError, isExhausted, tryRemove, writeAll } from "../engine/files.ts";
 import {
   ALIGNMENT_BYTES,
   decodeRecordHeader,

@@ -18,10 +18,10 @@
  * @module
  */
 
-import { DiskError, type DiskFile, type Timer } from "../../actors/runtime/environment.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
-import { EngineError, passes } from "../engine.ts";
-import { asWriteError, writeAll } from "../files.ts";
+import { DiskError, type DiskFile, type Timer } from "../env/environment.ts";
+import { LIMITS } from "../util/limits.ts";
+import { EngineError, passes } from "../engine/engine.ts";
+import { asWriteError, writeAll } from "../engine/files.ts";
 import { RecordBuffer } from "./batch.ts";
 import {
   END_RECORD,

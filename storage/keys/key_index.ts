@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Change, Entry, ScanOptions, ScanPage } from "../engine.ts";
+import type { Change, Entry, ScanOptions, ScanPage } from "../engine/engine.ts";
 import { Arena } from "./arena.ts";
 import { KeyOrder, type Stretch } from "./key_order.ts";
 import { hashKey, KeyTable } from "./key_table.ts";

@@ -1,6 +1,6 @@
 import fc from "fast-check";
-import { compareBytes, toHex } from "../../actors/runtime/bytes.ts";
-import { assert, assertEquals, assertThrows } from "../../actors/runtime/testing/assert.ts";
+import { compareBytes, toHex } from "../util/bytes.ts";
+import { assert, assertEquals, assertThrows } from "../util/testing/assert.ts";
 import { KeyOrder } from "./key_order.ts";
 import { KeyIndex } from "./key_index.ts";
 import { KeyTable } from "./key_table.ts";

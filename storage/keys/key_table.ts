@@ -8,7 +8,7 @@
  * @module
  */
 
-import { murmur3 } from "../../actors/runtime/murmur3.ts";
+import { murmur3 } from "../util/murmur3.ts";
 import type { Arena } from "./arena.ts";
 
 /** The hash seed. With the ring's seed, the hashes of all keys in a partition would begin with the same bits. */

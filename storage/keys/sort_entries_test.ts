@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { assertEquals, assertThrows } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals, assertThrows } from "../util/testing/assert.ts";
 import { Arena } from "./arena.ts";
 import { sorting } from "./sort_entries.ts";
 

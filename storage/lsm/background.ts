@@ -8,10 +8,10 @@
  * @module
  */
 
-import type { Timer } from "../../actors/runtime/environment.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
-import { sleep } from "../../actors/runtime/periodic.ts";
-import { EngineError, type ReclaimOptions } from "../engine.ts";
+import type { Timer } from "../env/environment.ts";
+import { LIMITS } from "../util/limits.ts";
+import { sleep } from "../env/sleep.ts";
+import { EngineError, type ReclaimOptions } from "../engine/engine.ts";
 import { compact, flush, isLogTooLong, shortenLog } from "./compaction.ts";
 import { type Job, jobTables, pickFully, pickJob, sizeOfTables, splitJob } from "./pick.ts";
 import { Purge } from "./purge.ts";

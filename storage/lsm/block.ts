@@ -14,8 +14,8 @@
  * @module
  */
 
-import { ByteWriter } from "../../actors/runtime/byte_writer.ts";
-import { putVarint, u32At, varintAt, varintBytes } from "../../actors/runtime/bytes.ts";
+import { ByteWriter } from "../util/byte_writer.ts";
+import { putVarint, u32At, varintAt, varintBytes } from "../util/bytes.ts";
 import { REMOVED } from "./cursor.ts";
 import { compareKeys, TABLE_KEY_BYTES } from "./table_key.ts";
 

@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals } from "../util/testing/assert.ts";
 import { BlockCache } from "./block_cache.ts";
 
 const SLOT_BYTES = 16;

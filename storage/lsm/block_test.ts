@@ -1,6 +1,6 @@
 import fc from "fast-check";
-import { compareBytes, toHex, varintAt, varintBytes } from "../../actors/runtime/bytes.ts";
-import { assert, assertEquals, assertThrows } from "../../actors/runtime/testing/assert.ts";
+import { compareBytes, toHex, varintAt, varintBytes } from "../util/bytes.ts";
+import { assert, assertEquals, assertThrows } from "../util/testing/assert.ts";
 import { BlockBuilder, BlockWalker, findInBlock } from "./block.ts";
 import { REMOVED } from "./cursor.ts";
 

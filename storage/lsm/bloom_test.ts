@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { assert, assertEquals, assertThrows } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertThrows } from "../util/testing/assert.ts";
 import { hashKey } from "../keys/key_table.ts";
 import { buildFilter, filterHash, mayHold } from "./bloom.ts";
 

@@ -14,10 +14,10 @@
  * @module
  */
 
-import { u32At } from "../../actors/runtime/bytes.ts";
-import type { DiskFile } from "../../actors/runtime/environment.ts";
-import { EngineError } from "../engine.ts";
-import { asEngineError, asWriteError, isExhausted } from "../files.ts";
+import { u32At } from "../util/bytes.ts";
+import type { DiskFile } from "../env/environment.ts";
+import { EngineError } from "../engine/engine.ts";
+import { asEngineError, asWriteError, isExhausted } from "../engine/files.ts";
 import { type Cursor, Merge, REMOVED } from "./cursor.ts";
 import { type Job, jobTables } from "./pick.ts";
 import { compareKeys, partitionOf } from "./table_key.ts";

@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { assertEquals, assertThrows } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals, assertThrows } from "../util/testing/assert.ts";
 import { type Cursor, Merge } from "./cursor.ts";
 
 /** A cursor over keys of one byte. The record is the age of the source. */

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { type ByteReader, readWhole } from "../../actors/runtime/byte_reader.ts";
-import { ByteWriter } from "../../actors/runtime/byte_writer.ts";
-import { STORE_ID_BYTES } from "../log_records.ts";
+import { type ByteReader, readWhole } from "../util/byte_reader.ts";
+import { ByteWriter } from "../util/byte_writer.ts";
+import { STORE_ID_BYTES } from "../journal/log_records.ts";
 import type { Edit, TableMeta } from "./version.ts";
 
 /** The format version of edits, and of the store that they describe. Stores with a higher version are refused. */

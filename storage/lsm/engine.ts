@@ -14,8 +14,8 @@
  * @module
  */
 
-import { toHex } from "../../actors/runtime/bytes.ts";
-import { sleep } from "../../actors/runtime/periodic.ts";
+import { toHex } from "../util/bytes.ts";
+import { sleep } from "../env/sleep.ts";
 import {
   type Change,
   checkChanges,
@@ -26,8 +26,8 @@ import {
   type ReclaimOptions,
   type ScanOptions,
   type ScanPage,
-} from "../engine.ts";
-import { CHANGES_RECORD, DROP_RECORD, encodeChanges, encodeDrop } from "../log_records.ts";
+} from "../engine/engine.ts";
+import { CHANGES_RECORD, DROP_RECORD, encodeChanges, encodeDrop } from "../journal/log_records.ts";
 import { Background } from "./background.ts";
 import { openTree } from "./open.ts";
 import type { LsmOptions } from "./options.ts";

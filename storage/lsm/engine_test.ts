@@ -1,14 +1,14 @@
 import { FORMAT_VERSION as JOURNAL_VERSION } from "../journal/format.ts";
-import { DiskError } from "../../actors/runtime/environment.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
+import { DiskError } from "../env/environment.ts";
+import { LIMITS } from "../util/limits.ts";
 import {
   assert,
   assertEquals,
   assertNotEquals,
   assertRejects,
   assertThrows,
-} from "../../actors/runtime/testing/assert.ts";
-import { EngineError } from "../engine.ts";
+} from "../util/testing/assert.ts";
+import { EngineError } from "../engine/engine.ts";
 import { segmentPath } from "../journal/segments.ts";
 import { scanAll } from "../testing/contract.ts";
 import { counted } from "../testing/counted.ts";
@@ -19,7 +19,7 @@ import { openTree } from "./open.ts";
 import type { LsmOptions } from "./options.ts";
 import { tablePath } from "./table.ts";
 import { TINY } from "./testing/tiny.ts";
-import { equalBytes } from "../../actors/runtime/bytes.ts";
+import { equalBytes } from "../util/bytes.ts";
 
 const DIRECTORY = "data/store";
 const SCAN = { limit: 10_000, limitBytes: Infinity };
@@ -803,7 +803,7 @@ Deno.test("FAULTS 47: a table, a log or a manifest of a newer format is refused,
   await made(world);
   const whole = world.disk.snapshot();
   const { crc32 } = await import("node:zlib");
-  const { crc32c } = await import("../../actors/runtime/crc32c.ts");
+  const { crc32c } = await import("../util/crc32c.ts");
   const logs = (directory: string) =>
     [...whole.keys()].filter((path) =>
       path.startsWith(`${DIRECTORY}/${directory}/`) && path.endsWith(".log")

@@ -7,8 +7,8 @@
  */
 
 import { crc32 } from "node:zlib";
-import { ByteWriter } from "../../actors/runtime/byte_writer.ts";
-import { concatBytes, encodeUtf8, equalBytes, putU32, u32At } from "../../actors/runtime/bytes.ts";
+import { ByteWriter } from "../util/byte_writer.ts";
+import { concatBytes, encodeUtf8, equalBytes, putU32, u32At } from "../util/bytes.ts";
 import { seedAt } from "../journal/format.ts";
 
 /** The format version that this code writes, and the highest that it reads. */

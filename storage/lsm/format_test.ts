@@ -1,4 +1,4 @@
-import { assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals } from "../util/testing/assert.ts";
 import { formatExample } from "../testing/format_example.ts";
 import { simulatedWorld } from "../testing/worlds.ts";
 import { REMOVED } from "./cursor.ts";

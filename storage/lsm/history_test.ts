@@ -1,6 +1,6 @@
 import fc from "fast-check";
-import { compareBytes } from "../../actors/runtime/bytes.ts";
-import { assert, assertEquals, assertRejects } from "../../actors/runtime/testing/assert.ts";
+import { compareBytes } from "../util/bytes.ts";
+import { assert, assertEquals, assertRejects } from "../util/testing/assert.ts";
 import { keyOf, recordOf } from "../testing/operation.ts";
 import { type SimulatedWorld, simulatedWorld } from "../testing/worlds.ts";
 import { type LsmEngine, openLsmEngine } from "./engine.ts";

@@ -6,9 +6,9 @@
  * @module
  */
 
-import { ByteWriter } from "../../actors/runtime/byte_writer.ts";
-import { putU32, u16At, u32At } from "../../actors/runtime/bytes.ts";
-import { Slab } from "../../actors/runtime/slab.ts";
+import { ByteWriter } from "../util/byte_writer.ts";
+import { putU32, u16At, u32At } from "../util/bytes.ts";
+import { Slab } from "../util/slab.ts";
 import { compareKeys } from "./table_key.ts";
 
 /** Size of an index entry without its bound: offset of the block, size of the block, length of the bound. */

@@ -1,6 +1,6 @@
 import fc from "fast-check";
-import { compareBytes, toHex } from "../../actors/runtime/bytes.ts";
-import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { compareBytes, toHex } from "../util/bytes.ts";
+import { assert, assertEquals } from "../util/testing/assert.ts";
 import { BlockIndex, boundBetween, IndexBuilder } from "./index.ts";
 
 const key = fc.uint8Array({ minLength: 1, maxLength: 8 }).map((bytes) => bytes.map((byte) => byte % 3));

@@ -7,9 +7,9 @@
  * @module
  */
 
-import { EngineError } from "../engine.ts";
+import { EngineError } from "../engine/engine.ts";
 import type { Journal } from "../journal/journal.ts";
-import { CHANGES_RECORD } from "../log_records.ts";
+import { CHANGES_RECORD } from "../journal/log_records.ts";
 import type { Manifest } from "./manifest.ts";
 import { Memtable } from "./memtable.ts";
 import type { AllOptions } from "./options.ts";

@@ -14,10 +14,10 @@
  * @module
  */
 
-import { LIMITS } from "../../actors/runtime/limits.ts";
-import { sleep } from "../../actors/runtime/periodic.ts";
-import { EngineError, passes } from "../engine.ts";
-import { checkFormat } from "../files.ts";
+import { LIMITS } from "../util/limits.ts";
+import { sleep } from "../env/sleep.ts";
+import { EngineError, passes } from "../engine/engine.ts";
+import { checkFormat } from "../engine/files.ts";
 import { type Journal, openJournal } from "../journal/journal.ts";
 import type { JournalRecord } from "../journal/options.ts";
 import { decodeEdit, EDIT_VERSION, editVersion, encodeEdit } from "./edit_codec.ts";

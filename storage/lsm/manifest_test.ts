@@ -1,7 +1,7 @@
 import fc from "fast-check";
-import { DiskError } from "../../actors/runtime/environment.ts";
-import { assert, assertEquals, assertRejects } from "../../actors/runtime/testing/assert.ts";
-import { EngineError } from "../engine.ts";
+import { DiskError } from "../env/environment.ts";
+import { assert, assertEquals, assertRejects } from "../util/testing/assert.ts";
+import { EngineError } from "../engine/engine.ts";
 import { openJournal } from "../journal/journal.ts";
 import { segmentPath } from "../journal/segments.ts";
 import { type SimulatedWorld, simulatedWorld } from "../testing/worlds.ts";

@@ -7,7 +7,7 @@
  * @module
  */
 
-import type { Change } from "../engine.ts";
+import type { Change } from "../engine/engine.ts";
 import { LARGE_BYTES } from "../keys/arena.ts";
 import { KeyIndex } from "../keys/key_index.ts";
 import type { Stretch } from "../keys/key_order.ts";

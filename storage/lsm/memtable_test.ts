@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals } from "../util/testing/assert.ts";
 import { hashKey } from "../keys/key_table.ts";
 import { REMOVED } from "./cursor.ts";
 import { Memtable } from "./memtable.ts";

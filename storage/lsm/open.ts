@@ -6,16 +6,16 @@
  * @module
  */
 
-import { concatBytes, putU32, u32At } from "../../actors/runtime/bytes.ts";
-import { type Disk, DiskError } from "../../actors/runtime/environment.ts";
-import { type Damage, EngineError } from "../engine.ts";
-import { asEngineError, checkFormat } from "../files.ts";
+import { concatBytes, putU32, u32At } from "../util/bytes.ts";
+import { type Disk, DiskError } from "../env/environment.ts";
+import { type Damage, EngineError } from "../engine/engine.ts";
+import { asEngineError, checkFormat } from "../engine/files.ts";
 import { refuseUnfinished } from "../journal/copy.ts";
 import { FORMAT_VERSION as JOURNAL_VERSION } from "../journal/format.ts";
 import { type Journal, openJournal } from "../journal/journal.ts";
 import type { JournalRecord } from "../journal/options.ts";
 import { listSegments, readHeader, segmentPath } from "../journal/segments.ts";
-import { CHANGES_RECORD, replayRecord, STORE_ID_BYTES, STORE_ID_RECORD } from "../log_records.ts";
+import { CHANGES_RECORD, replayRecord, STORE_ID_BYTES, STORE_ID_RECORD } from "../journal/log_records.ts";
 import { FORMAT_VERSION } from "./format.ts";
 import { openManifest } from "./manifest.ts";
 import { Memtable } from "./memtable.ts";

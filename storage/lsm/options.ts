@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Pace } from "../engine.ts";
+import type { Pace } from "../engine/engine.ts";
 import type { JournalOptions } from "../journal/options.ts";
 
 const KIB = 1024;

@@ -13,7 +13,7 @@
  * @module
  */
 
-import { compareBytes } from "../../actors/runtime/bytes.ts";
+import { compareBytes } from "../util/bytes.ts";
 import type { LsmSettings } from "./options.ts";
 import { LEVELS, overlapping, type TableMeta, type Version } from "./version.ts";
 

@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals } from "../util/testing/assert.ts";
 import { DEFAULTS } from "./options.ts";
 import { debtBytes, type Job, jobTables, levelLimit, pickFully, pickJob } from "./pick.ts";
 import { type Changes, firstEdit, LEVELS, type TableMeta, Version } from "./version.ts";

@@ -16,7 +16,7 @@
  * @module
  */
 
-import { isDamage } from "../engine.ts";
+import { isDamage } from "../engine/engine.ts";
 import { hashKey } from "../keys/key_table.ts";
 import { BlockWalker } from "./block.ts";
 import { filterHash } from "./bloom.ts";

@@ -13,8 +13,8 @@
  * @module
  */
 
-import type { Damage } from "../engine.ts";
-import { keepDamaged } from "../files.ts";
+import type { Damage } from "../engine/engine.ts";
+import { keepDamaged } from "../engine/files.ts";
 import { type Turn, writeTables } from "./compaction.ts";
 import { Merge } from "./cursor.ts";
 import { Table, tablePath } from "./table.ts";

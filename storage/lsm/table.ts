@@ -9,10 +9,10 @@
  */
 
 import { zstdDecompressSync } from "node:zlib";
-import { varintAt, varintBytes } from "../../actors/runtime/bytes.ts";
-import { Slab } from "../../actors/runtime/slab.ts";
-import { EngineError, isDamage } from "../engine.ts";
-import { asEngineError } from "../files.ts";
+import { varintAt, varintBytes } from "../util/bytes.ts";
+import { Slab } from "../util/slab.ts";
+import { EngineError, isDamage } from "../engine/engine.ts";
+import { asEngineError } from "../engine/files.ts";
 import { READ_TRIES } from "../journal/reader.ts";
 import { BlockWalker, findInBlock } from "./block.ts";
 import { mayHold } from "./bloom.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { concatBytes } from "../../actors/runtime/bytes.ts";
-import { type EngineError, isDamage } from "../engine.ts";
+import { concatBytes } from "../util/bytes.ts";
+import { type EngineError, isDamage } from "../engine/engine.ts";
 import { BlockWalker } from "./block.ts";
 import type { Cursor } from "./cursor.ts";
 import type { BlockIndex } from "./index.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { LIMITS } from "../../actors/runtime/limits.ts";
+import { LIMITS } from "../util/limits.ts";
 
 export const PARTITION_BYTES = 2;
 export const TABLE_KEY_BYTES: number = PARTITION_BYTES + LIMITS.storedKeyBytes;

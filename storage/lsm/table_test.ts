@@ -1,7 +1,7 @@
 import fc from "fast-check";
-import { compareBytes } from "../../actors/runtime/bytes.ts";
-import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
-import { EngineError } from "../engine.ts";
+import { compareBytes } from "../util/bytes.ts";
+import { assert, assertEquals } from "../util/testing/assert.ts";
+import { EngineError } from "../engine/engine.ts";
 import { hashKey } from "../keys/key_table.ts";
 import type { SimulatedWorld } from "../testing/worlds.ts";
 import { filterHash } from "./bloom.ts";

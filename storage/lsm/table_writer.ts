@@ -5,9 +5,9 @@
  */
 
 import { zstdCompressSync } from "node:zlib";
-import { ByteWriter } from "../../actors/runtime/byte_writer.ts";
-import type { DiskFile } from "../../actors/runtime/environment.ts";
-import { writeAll } from "../files.ts";
+import { ByteWriter } from "../util/byte_writer.ts";
+import type { DiskFile } from "../env/environment.ts";
+import { writeAll } from "../engine/files.ts";
 import { hashKey } from "../keys/key_table.ts";
 import { BlockBuilder } from "./block.ts";
 import { buildFilter, filterHash } from "./bloom.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { OpenFiles } from "../open_files.ts";
+import { OpenFiles } from "../engine/open_files.ts";
 import { BlockCache } from "./block_cache.ts";
 import { FRAME_HEADER_BYTES } from "./format.ts";
 import type { AllOptions } from "./options.ts";

@@ -1,4 +1,4 @@
-import { assert } from "../../actors/runtime/testing/assert.ts";
+import { assert } from "../util/testing/assert.ts";
 import { simulatedWorld } from "../testing/worlds.ts";
 import { Tables } from "./tables.ts";
 

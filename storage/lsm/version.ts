@@ -17,7 +17,7 @@
  * @module
  */
 
-import { compareBytes } from "../../actors/runtime/bytes.ts";
+import { compareBytes } from "../util/bytes.ts";
 import { compareKeys } from "./table_key.ts";
 
 /** Statistics about one partition's entries in one table. */

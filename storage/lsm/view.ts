@@ -7,8 +7,8 @@
  * @module
  */
 
-import { Slab } from "../../actors/runtime/slab.ts";
-import { EngineError, type Entry, type ScanOptions, type ScanPage } from "../engine.ts";
+import { Slab } from "../util/slab.ts";
+import { EngineError, type Entry, type ScanOptions, type ScanPage } from "../engine/engine.ts";
 import { hashKey } from "../keys/key_table.ts";
 import { filterHash } from "./bloom.ts";
 import { type Cursor, Merge, REMOVED } from "./cursor.ts";

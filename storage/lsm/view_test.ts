@@ -1,4 +1,4 @@
-import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals } from "../util/testing/assert.ts";
 import { Memtable } from "./memtable.ts";
 import { tablePath } from "./table.ts";
 import { Tables } from "./tables.ts";

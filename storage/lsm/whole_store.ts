@@ -9,9 +9,9 @@
  * @module
  */
 
-import { sleep } from "../../actors/runtime/periodic.ts";
-import { type Damage, EngineError, passes } from "../engine.ts";
-import { asEngineError } from "../files.ts";
+import { sleep } from "../env/sleep.ts";
+import { type Damage, EngineError, passes } from "../engine/engine.ts";
+import { asEngineError } from "../engine/files.ts";
 import { makeCopy } from "../journal/copy.ts";
 import { openManifest } from "./manifest.ts";
 import { Table, tablePath } from "./table.ts";

@@ -1,4 +1,4 @@
-import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals } from "../util/testing/assert.ts";
 import { DEFAULTS } from "./options.ts";
 import { delayOf, pressureOf } from "./write_control.ts";
 

@@ -5,8 +5,8 @@
  * @module
  */
 
-import { toHex } from "../../actors/runtime/bytes.ts";
-import { type Cleanable, Cleaner, type CleanerOptions } from "../cleaner.ts";
+import { toHex } from "../util/bytes.ts";
+import { type Cleanable, Cleaner, type CleanerOptions } from "../journal/cleaner.ts";
 import {
   type Change,
   checkChanges,
@@ -17,7 +17,7 @@ import {
   type ReclaimOptions,
   type ScanOptions,
   type ScanPage,
-} from "../engine.ts";
+} from "../engine/engine.ts";
 import { recordBytes } from "../journal/format.ts";
 import { type Journal, openJournal } from "../journal/journal.ts";
 import type { JournalRecord } from "../journal/options.ts";
@@ -34,7 +34,7 @@ import {
   STORE_ID_BYTES,
   STORE_ID_RECORD,
   type StoreId,
-} from "../log_records.ts";
+} from "../journal/log_records.ts";
 
 export interface MemoryEngineOptions extends CleanerOptions {
   /** Whether to keep the records on disk. Default true. */

@@ -1,7 +1,7 @@
-import { assert, assertEquals, assertRejects } from "../../actors/runtime/testing/assert.ts";
-import { DiskError } from "../../actors/runtime/environment.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
-import { EngineError } from "../engine.ts";
+import { assert, assertEquals, assertRejects } from "../util/testing/assert.ts";
+import { DiskError } from "../env/environment.ts";
+import { LIMITS } from "../util/limits.ts";
+import { EngineError } from "../engine/engine.ts";
 import { CONTRACT } from "../testing/contract.ts";
 import { type SimulatedWorld, simulatedWorld } from "../testing/worlds.ts";
 import { type MemoryEngineOptions, openMemoryEngine } from "./engine.ts";

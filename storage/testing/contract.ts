@@ -5,9 +5,9 @@
  */
 
 import fc from "fast-check";
-import { equalBytes } from "../../actors/runtime/bytes.ts";
-import type { DiskFile } from "../../actors/runtime/environment.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
+import { equalBytes } from "../util/bytes.ts";
+import type { DiskFile } from "../env/environment.ts";
+import { LIMITS } from "../util/limits.ts";
 import {
   assert,
   assertEquals,
@@ -15,8 +15,8 @@ import {
   assertNotEquals,
   assertRejects,
   assertThrows,
-} from "../../actors/runtime/testing/assert.ts";
-import { type Engine, EngineError, type Entry, type ScanPage } from "../engine.ts";
+} from "../util/testing/assert.ts";
+import { type Engine, EngineError, type Entry, type ScanPage } from "../engine/engine.ts";
 import { removeAll } from "./directory.ts";
 import { calmOperation, keyOf, recordOf } from "./operation.ts";
 import { stories } from "./stories.ts";

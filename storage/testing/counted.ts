@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Disk } from "../../actors/runtime/environment.ts";
+import type { Disk } from "../env/environment.ts";
 
 /** Count the reads from files, and the bytes that are written to them, from now on. `ignored`: paths not to count. */
 export function counted(

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type Disk, DiskError } from "../../actors/runtime/environment.ts";
+import { type Disk, DiskError } from "../env/environment.ts";
 
 /** Remove everything in a directory. */
 export function removeAll(disk: Disk, directory: string): void {

@@ -6,10 +6,10 @@
  */
 
 import fc from "fast-check";
-import { equalBytes } from "../../actors/runtime/bytes.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
-import { assert, assertEquals, assertRejects, assertThrows } from "../../actors/runtime/testing/assert.ts";
-import { EngineError } from "../engine.ts";
+import { equalBytes } from "../util/bytes.ts";
+import { LIMITS } from "../util/limits.ts";
+import { assert, assertEquals, assertRejects, assertThrows } from "../util/testing/assert.ts";
+import { EngineError } from "../engine/engine.ts";
 import { scanAll } from "./contract.ts";
 import {
   anyOperation,

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { fromHex } from "../../actors/runtime/bytes.ts";
+import { fromHex } from "../util/bytes.ts";
 
 /** The bytes of an example. They are in the left part of its lines, before the explanations. */
 export function formatExample(name: string): Uint8Array {

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { toHex } from "../../actors/runtime/bytes.ts";
-import { assertEquals } from "../../actors/runtime/testing/assert.ts";
-import type { Engine, ScanOptions } from "../engine.ts";
+import { toHex } from "../util/bytes.ts";
+import { assertEquals } from "../util/testing/assert.ts";
+import type { Engine, ScanOptions } from "../engine/engine.ts";
 import { ScanCursor } from "./scan_cursor.ts";
 import type { Twin } from "./twin.ts";
 

@@ -5,9 +5,9 @@
  * @module
  */
 
-import { compareBytes, equalBytes, fromHex, toHex } from "../../actors/runtime/bytes.ts";
-import type { Disk } from "../../actors/runtime/environment.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
+import { compareBytes, equalBytes, fromHex, toHex } from "../util/bytes.ts";
+import type { Disk } from "../env/environment.ts";
+import { LIMITS } from "../util/limits.ts";
 import {
   type Change,
   type Engine,
@@ -15,7 +15,7 @@ import {
   type Entry,
   type ScanOptions,
   type ScanPage,
-} from "../engine.ts";
+} from "../engine/engine.ts";
 import { type Journal, openJournal } from "../journal/journal.ts";
 import type { Place, Subject } from "./subject.ts";
 

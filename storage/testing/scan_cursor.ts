@@ -4,9 +4,9 @@
  * @module
  */
 
-import { compareBytes, toHex } from "../../actors/runtime/bytes.ts";
-import { assert } from "../../actors/runtime/testing/assert.ts";
-import type { Entry, ScanPage } from "../engine.ts";
+import { compareBytes, toHex } from "../util/bytes.ts";
+import { assert } from "../util/testing/assert.ts";
+import type { Entry, ScanPage } from "../engine/engine.ts";
 import { faultOfPage, type PageLimits } from "./twin.ts";
 
 /** Checks one scan, and knows which keys the scan still has to return. */

@@ -9,9 +9,9 @@
  * @module
  */
 
-import { LIMITS } from "../../actors/runtime/limits.ts";
-import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
-import { type Change, type Engine, EngineError, type ScanPage } from "../engine.ts";
+import { LIMITS } from "../util/limits.ts";
+import { assert, assertEquals } from "../util/testing/assert.ts";
+import { type Change, type Engine, EngineError, type ScanPage } from "../engine/engine.ts";
 import { assertLike } from "./likeness.ts";
 import { keyOf, type MachineOperation, type Operation, recordOf, type SmallChange } from "./operation.ts";
 import { ScanCursor } from "./scan_cursor.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { Environment } from "../../actors/runtime/environment.ts";
-import type { Engine } from "../engine.ts";
+import type { Environment } from "../env/environment.ts";
+import type { Engine } from "../engine/engine.ts";
 
 /** The environment of an engine, and where its files are. */
 export interface Place extends Environment {

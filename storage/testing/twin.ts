@@ -9,9 +9,9 @@
  * @module
  */
 
-import { compareBytes, equalBytes, fromHex, toHex } from "../../actors/runtime/bytes.ts";
-import { assert } from "../../actors/runtime/testing/assert.ts";
-import type { Change, Entry, ScanPage } from "../engine.ts";
+import { compareBytes, equalBytes, fromHex, toHex } from "../util/bytes.ts";
+import { assert } from "../util/testing/assert.ts";
+import type { Change, Entry, ScanPage } from "../engine/engine.ts";
 
 /** What a key shows after a write. */
 interface State {

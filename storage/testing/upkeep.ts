@@ -4,8 +4,8 @@
  * @module
  */
 
-import { assert, assertEquals, assertRejects } from "../../actors/runtime/testing/assert.ts";
-import { type Engine, EngineError } from "../engine.ts";
+import { assert, assertEquals, assertRejects } from "../util/testing/assert.ts";
+import { type Engine, EngineError } from "../engine/engine.ts";
 import { bytesIn } from "./directory.ts";
 import { keyOf, recordOf } from "./operation.ts";
 import type { FaultyWorld, Place, Subject, World } from "./subject.ts";

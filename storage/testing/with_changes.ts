@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Engine } from "../engine.ts";
+import type { Engine } from "../engine/engine.ts";
 
 /** An engine with some methods replaced. */
 export function withChanges(engine: Engine, changes: Partial<Engine>): Engine {

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { realEnvironment } from "../../actors/runtime/real/mod.ts";
+import { realEnvironment } from "../../net/sockets/real_environment.ts";
 import { Simulation } from "../../actors/simulated/simulation.ts";
 import type { FaultyWorld, Missed, Place, World } from "./subject.ts";
 

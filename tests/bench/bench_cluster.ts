@@ -1,11 +1,11 @@
 /** Starts the nodes that a benchmark measures, and puts load on them. */
 
-import { storedKeyOf } from "../../actors/objects/stored_key.ts";
-import { RealClock } from "../../actors/runtime/real/clock.ts";
+import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
+import { RealClock } from "../../storage/env/real/clock.ts";
 import { type Send, Streams } from "../../cli/bench/streams.ts";
-import { freePorts, LocalNode, settled } from "../../cli/local_node.ts";
-import { paint, table } from "../../cli/paint.ts";
-import { RealTerminal } from "../../cli/terminal.ts";
+import { freePorts, LocalNode, settled } from "../../cli/common/local_node.ts";
+import { paint, table } from "../../cli/common/paint.ts";
+import { RealTerminal } from "../../cli/common/terminal.ts";
 import { Client } from "../../net/client/client.ts";
 
 const terminal = new RealTerminal();

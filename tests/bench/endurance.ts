@@ -1,7 +1,7 @@
 /** Measures how a cluster of three nodes behaves over minutes. */
 
-import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
-import { sleep } from "../../cli/local_node.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { sleep } from "../../cli/common/local_node.ts";
 import { BenchCluster, measured, printTable, randomKeys, say } from "./bench_cluster.ts";
 
 const mib = (sizeBytes: number) => Math.round(sizeBytes / 2 ** 20);

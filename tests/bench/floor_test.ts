@@ -1,6 +1,6 @@
 /** Tests how `deno task bench --floor` compares several rounds. */
 
-import { assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { compare } from "./floor.ts";
 import type { Measured, Operation } from "./load.ts";
 

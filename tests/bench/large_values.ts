@@ -1,6 +1,6 @@
 /** `deno task bench values`: many clients write the largest values at the same time. */
 
-import { LIMITS } from "../../actors/runtime/limits.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import { Client } from "../../net/client/client.ts";
 import { DenamoError } from "../../net/client/errors.ts";
 import { BenchCluster, printTable } from "./bench_cluster.ts";

@@ -1,26 +1,27 @@
 /** Measures the time of each layer of a request, one after the other, in a single process. */
 
-import { encodeContext } from "../../actors/objects/context.ts";
-import { createVersion, type StoredObject, verifyValues } from "../../actors/objects/object.ts";
-import { merge } from "../../actors/objects/merge.ts";
-import { decodeObject, encodeObject } from "../../actors/objects/codec.ts";
-import { claim } from "../../actors/ring_manager/claim.ts";
-import { partitionOf } from "../../actors/ring_manager/ring.ts";
-import { crc32c } from "../../actors/runtime/crc32c.ts";
-import type { Environment } from "../../actors/runtime/environment.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
-import { type ActorSpec, ActorSystem } from "../../actors/runtime/mod.ts";
-import { realEnvironment } from "../../actors/runtime/real/mod.ts";
-import { macrotask } from "../../actors/runtime/real/clock.ts";
-import { FrameReader } from "../../net/wire/frame_reader.ts";
-import { FrameWriter } from "../../net/wire/frame_writer.ts";
+import { encodeContext } from "../../actors/dynamo/object/context.ts";
+import { createVersion, type StoredObject, verifyValues } from "../../actors/dynamo/object/object.ts";
+import { merge } from "../../actors/dynamo/object/merge.ts";
+import { decodeObject, encodeObject } from "../../actors/dynamo/object/codec.ts";
+import { claim } from "../../actors/dynamo/ring/claim.ts";
+import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
+import type { Environment } from "../../storage/env/environment.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import type { ActorSpec } from "../../actors/runtime/actor.ts";
+import { realEnvironment } from "../../net/sockets/real_environment.ts";
+import { macrotask } from "../../storage/env/real/clock.ts";
+import { FrameReader } from "../../net/wire/frames/frame_reader.ts";
+import { FrameWriter } from "../../net/wire/frames/frame_writer.ts";
 import { type Message, readMessage, writeMessage } from "../../net/wire/messages/message.ts";
 import { READ, READ_ANSWER, WRITE } from "../../net/wire/messages/replicas.ts";
 import { GET, GOT, PUT } from "../../net/wire/messages/key_messages.ts";
-import type { SyncPolicy } from "../../storage/engine.ts";
+import type { SyncPolicy } from "../../storage/engine/engine.ts";
 import { openMemoryEngine } from "../../storage/memory/engine.ts";
 import { QuorumRig } from "./quorum_rig.ts";
 import { time, timeAsync } from "./stopwatch.ts";
+import { ActorSystem } from "../../actors/runtime/system.ts";
 
 /** One row of the table. */
 export interface Layer {

@@ -8,12 +8,12 @@
  * its latency includes both. A `set` overwrites one of a few keys, whatever value it has.
  */
 
-import type { GetSuccess, PutSuccess } from "../../actors/coordinator/coordinator_protocol.ts";
-import { RealClock } from "../../actors/runtime/real/clock.ts";
-import { Slab } from "../../actors/runtime/slab.ts";
+import type { GetSuccess, PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
+import { RealClock } from "../../storage/env/real/clock.ts";
+import { Slab } from "../../storage/util/slab.ts";
 import { Histogram } from "../../cli/bench/histogram.ts";
 import { type Send, Streams } from "../../cli/bench/streams.ts";
-import { inOrder } from "../../cli/in_order.ts";
+import { inOrder } from "../../cli/common/in_order.ts";
 import { Client } from "../../net/client/client.ts";
 import type { ClientFailure } from "../../net/client/errors.ts";
 

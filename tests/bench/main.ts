@@ -4,13 +4,13 @@
  */
 
 import { Client, Node } from "../../mod.ts";
-import { realEnvironment } from "../../actors/runtime/real/mod.ts";
-import type { Context } from "../../cli/command.ts";
-import { defaulted, type Flags, optional, parseFlags, toggled, type Values } from "../../cli/flags.ts";
-import * as kind from "../../cli/kinds.ts";
-import { eachLine, freePorts, LocalNode, settled } from "../../cli/local_node.ts";
-import { paint, table } from "../../cli/paint.ts";
-import { RealTerminal } from "../../cli/terminal.ts";
+import { realEnvironment } from "../../net/sockets/real_environment.ts";
+import type { Context } from "../../cli/common/command.ts";
+import { defaulted, type Flags, optional, parseFlags, toggled, type Values } from "../../cli/common/flags.ts";
+import * as kind from "../../cli/common/kinds.ts";
+import { eachLine, freePorts, LocalNode, settled } from "../../cli/common/local_node.ts";
+import { paint, table } from "../../cli/common/paint.ts";
+import { RealTerminal } from "../../cli/common/terminal.ts";
 import { duringJoin, steady } from "./endurance.ts";
 import { type Layer, timeLayers } from "./layers.ts";
 import { compare, type Compared, type FloorScenario, runFloor } from "./floor.ts";

@@ -1,9 +1,9 @@
 /** Measures what a client gains if it sends each request to an owner of its key (Dynamo, section 6.4). */
 
-import { storedKeyOf } from "../../actors/objects/stored_key.ts";
-import { RealClock } from "../../actors/runtime/real/clock.ts";
+import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
+import { RealClock } from "../../storage/env/real/clock.ts";
 import { Streams } from "../../cli/bench/streams.ts";
-import { sleep } from "../../cli/local_node.ts";
+import { sleep } from "../../cli/common/local_node.ts";
 import { Client } from "../../net/client/client.ts";
 import { BenchCluster, measured, printTable, randomKeys, say } from "./bench_cluster.ts";
 import { median } from "./floor.ts";

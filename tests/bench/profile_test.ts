@@ -1,4 +1,4 @@
-import { assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { folderOf, selfTimes } from "./profile.ts";
 
 Deno.test("profile: self time is summed for each function, and idle time is left out", () => {

@@ -6,17 +6,18 @@
 import { testTrust } from "../../actors/node/testing/trust.ts";
 import { coordinator } from "../../actors/coordinator/coordinator.ts";
 import { COORDINATOR_CORE } from "../../actors/coordinator/coordinator_core.ts";
-import type { CoordinatorProtocol, OriginProtocol } from "../../actors/coordinator/coordinator_protocol.ts";
-import { Collection, NO_ROUNDS } from "../../actors/replica_store/collection_rounds.ts";
+import type { CoordinatorProtocol, OriginProtocol } from "../../actors/messages/coordinator_protocol.ts";
+import { Collection, NO_ROUNDS } from "../../actors/dynamo/recovery/gc_rounds.ts";
 import { REPLICA_STORE_CORE } from "../../actors/replica_store/options.ts";
 import { replicaStore } from "../../actors/replica_store/replica_store.ts";
-import type { Ring } from "../../actors/ring_manager/ring.ts";
-import type { RingManagerProtocol } from "../../actors/ring_manager/ring_protocol.ts";
-import { crc32c } from "../../actors/runtime/crc32c.ts";
+import type { Ring } from "../../actors/dynamo/ring/ring.ts";
+import type { RingManagerProtocol } from "../../actors/messages/ring_protocol.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
 import type { Ref } from "../../actors/runtime/messages.ts";
-import { type ActorSpec, ActorSystem } from "../../actors/runtime/mod.ts";
-import { realEnvironment } from "../../actors/runtime/real/mod.ts";
+import type { ActorSpec } from "../../actors/runtime/actor.ts";
+import { realEnvironment } from "../../net/sockets/real_environment.ts";
 import { openMemoryEngine } from "../../storage/memory/engine.ts";
+import { ActorSystem } from "../../actors/runtime/system.ts";
 
 const IDS = ["01", "02", "03"].map((byte) => byte.repeat(16));
 

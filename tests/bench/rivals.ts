@@ -3,7 +3,7 @@
  * `redis-tools`, or `etcd-server` and `etcd-client`.
  */
 
-import { freePorts, sleep } from "../../cli/local_node.ts";
+import { freePorts, sleep } from "../../cli/common/local_node.ts";
 import { BenchCluster, measured, printTable, randomKeys, say } from "./bench_cluster.ts";
 import { median } from "./floor.ts";
 

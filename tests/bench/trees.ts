@@ -4,20 +4,20 @@
  */
 
 import { exchange, type Side } from "../../actors/repair/exchange.ts";
-import { HashTree } from "../../actors/repair/hash_tree.ts";
+import { HashTree } from "../../actors/dynamo/merkle/hash_tree.ts";
 import { objectOf, TestSide } from "../../actors/repair/testing/side.ts";
-import { objectHash } from "../../actors/objects/hash.ts";
-import type { TreeProtocol } from "../../actors/replica_store/tree_protocol.ts";
-import { partitionOf } from "../../actors/ring_manager/ring.ts";
-import { compareBytes, encodeUtf8, equalBytes } from "../../actors/runtime/bytes.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
+import { objectHash } from "../../actors/dynamo/object/hash.ts";
+import type { TreeProtocol } from "../../actors/messages/tree_protocol.ts";
+import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
+import { compareBytes, encodeUtf8, equalBytes } from "../../storage/util/bytes.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import type { Body, Envelope } from "../../actors/runtime/messages.ts";
-import { defaulted, parseFlags, toggled } from "../../cli/flags.ts";
-import * as kind from "../../cli/kinds.ts";
-import type { RealTerminal } from "../../cli/terminal.ts";
+import { defaulted, parseFlags, toggled } from "../../cli/common/flags.ts";
+import * as kind from "../../cli/common/kinds.ts";
+import type { RealTerminal } from "../../cli/common/terminal.ts";
 import { CONTROL } from "../../net/wire/registry.ts";
 import { ControlCodec } from "../../net/wire/control_codec.ts";
-import { FrameWriter } from "../../net/wire/frame_writer.ts";
+import { FrameWriter } from "../../net/wire/frames/frame_writer.ts";
 
 const FLAGS = {
   keys: defaulted(kind.integer(1, 10_000_000), 1_000_000, "Keys that both hold"),

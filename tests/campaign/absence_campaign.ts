@@ -3,9 +3,9 @@
  * under the same address. The nodes are real processes, and are under load all the time.
  */
 
-import type { NodeStatus } from "../../actors/operator/operator_protocol.ts";
-import { counted, duration, size } from "../../cli/paint.ts";
-import type { Terminal } from "../../cli/terminal.ts";
+import type { NodeStatus } from "../../actors/messages/operator_protocol.ts";
+import { counted, duration, size } from "../../cli/common/paint.ts";
+import type { Terminal } from "../../cli/common/terminal.ts";
 import { until } from "../outside/harness.ts";
 import { Customers } from "./customers.ts";
 import { Fleet, type Place } from "./fleet.ts";

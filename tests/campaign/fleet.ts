@@ -1,6 +1,6 @@
 /** A cluster of real processes. It grows and shrinks by the commands that an operator would type. */
 
-import type { NodeStatus, PartitionsView, Preview } from "../../actors/operator/operator_protocol.ts";
+import type { NodeStatus, PartitionsView, Preview } from "../../actors/messages/operator_protocol.ts";
 import { Client } from "../../mod.ts";
 import { denamo, freePorts, joined, Scratch, Server, sleep, until } from "../outside/harness.ts";
 

@@ -1,6 +1,6 @@
 /** The exhibits of the storage engines. */
 
-import { equalBytes, toHex } from "../../actors/runtime/bytes.ts";
+import { equalBytes, toHex } from "../../storage/util/bytes.ts";
 import { SimulatedRandom } from "../../actors/simulated/random.ts";
 import { openBitcaskEngine } from "../../storage/bitcask/engine.ts";
 import {
@@ -9,7 +9,7 @@ import {
   EngineError,
   type ScanOptions,
   type ScanPage,
-} from "../../storage/engine.ts";
+} from "../../storage/engine/engine.ts";
 import { openLsmEngine } from "../../storage/lsm/engine.ts";
 import { openMemoryEngine } from "../../storage/memory/engine.ts";
 import type { Place } from "../../storage/testing/subject.ts";

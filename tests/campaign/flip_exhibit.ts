@@ -1,7 +1,7 @@
 /** An exhibit: the files of a store in which bits are flipped, and what was written to the store. */
 
-import { fromHex } from "../../actors/runtime/bytes.ts";
-import { type Damage, EngineError } from "../../storage/engine.ts";
+import { fromHex } from "../../storage/util/bytes.ts";
+import { type Damage, EngineError } from "../../storage/engine/engine.ts";
 import type { Files } from "./memory_disk.ts";
 
 /** The contents of a store that is opened from some files. */

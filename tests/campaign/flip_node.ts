@@ -1,8 +1,8 @@
 /** The exhibit of the journal in which a node keeps its own facts. */
 
-import { fromHex } from "../../actors/runtime/bytes.ts";
+import { fromHex } from "../../storage/util/bytes.ts";
 import { SimulatedRandom } from "../../actors/simulated/random.ts";
-import type { Damage } from "../../storage/engine.ts";
+import type { Damage } from "../../storage/engine/engine.ts";
 import { openJournal } from "../../storage/journal/journal.ts";
 import { openNodeJournal } from "../../actors/node/node_journal.ts";
 import { type Exhibit, largest, refused, type Seen, Truth } from "./flip_exhibit.ts";

@@ -1,6 +1,6 @@
 /** A sample of the flip campaign for every kind of file, and stores that do not notice damage. */
 
-import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { Bench, rangesOf } from "./flip_campaign.ts";
 import { type Exhibit, type Seen, Truth } from "./flip_exhibit.ts";
 import { EXHIBITS } from "./flip_exhibits.ts";

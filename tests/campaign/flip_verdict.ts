@@ -1,6 +1,6 @@
 /** Judges what one flipped bit has done to a store. */
 
-import { equalBytes } from "../../actors/runtime/bytes.ts";
+import { equalBytes } from "../../storage/util/bytes.ts";
 import type { Exhibit, Seen, Truth } from "./flip_exhibit.ts";
 
 /**

@@ -4,9 +4,9 @@
  * move than necessary.
  */
 
-import type { NodeStatus, Preview } from "../../actors/operator/operator_protocol.ts";
-import { counted, duration, size } from "../../cli/paint.ts";
-import type { Terminal } from "../../cli/terminal.ts";
+import type { NodeStatus, Preview } from "../../actors/messages/operator_protocol.ts";
+import { counted, duration, size } from "../../cli/common/paint.ts";
+import type { Terminal } from "../../cli/common/terminal.ts";
 import { Customers } from "./customers.ts";
 import { Fleet, type Place } from "./fleet.ts";
 import { Ledger } from "./ledger.ts";

@@ -7,10 +7,10 @@
  * that one check has seen must also be there in all later checks.
  */
 
-import { RealClock } from "../../actors/runtime/real/clock.ts";
-import { RealDisk } from "../../actors/runtime/real/disk.ts";
-import { RealRandom } from "../../actors/runtime/real/random.ts";
-import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { RealClock } from "../../storage/env/real/clock.ts";
+import { RealDisk } from "../../storage/env/real/disk.ts";
+import { RealRandom } from "../../storage/env/real/random.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { bytesIn } from "../../storage/testing/directory.ts";
 import { ENGINES } from "../../storage/testing/engines.ts";
 import { assertLike } from "../../storage/testing/likeness.ts";

@@ -1,6 +1,6 @@
 /** A small kill campaign for every engine, and campaigns that must notice planted bugs of the victims. */
 
-import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { type EngineName, ENGINES } from "../../storage/testing/engines.ts";
 import { killCampaign, killsOf } from "./kill_campaign.ts";
 import type { Bug } from "./kill_victim.ts";

@@ -4,11 +4,11 @@
  * some point.
  */
 
-import type { Disk } from "../../actors/runtime/environment.ts";
-import { RealClock } from "../../actors/runtime/real/clock.ts";
-import { RealDisk } from "../../actors/runtime/real/disk.ts";
-import { RealRandom } from "../../actors/runtime/real/random.ts";
-import { type Engine, EngineError } from "../../storage/engine.ts";
+import type { Disk } from "../../storage/env/environment.ts";
+import { RealClock } from "../../storage/env/real/clock.ts";
+import { RealDisk } from "../../storage/env/real/disk.ts";
+import { RealRandom } from "../../storage/env/real/random.ts";
+import { type Engine, EngineError } from "../../storage/engine/engine.ts";
 import { type EngineName, ENGINES } from "../../storage/testing/engines.ts";
 import type { Place } from "../../storage/testing/subject.ts";
 import { type Deed, deedOf, UNDER_WAY } from "./kill_workload.ts";

@@ -4,7 +4,7 @@
  */
 
 import { SimulatedRandom } from "../../actors/simulated/random.ts";
-import type { Change } from "../../storage/engine.ts";
+import type { Change } from "../../storage/engine/engine.ts";
 import { keyOf, recordOf } from "../../storage/testing/operation.ts";
 
 /** Most operations that may be under way at once. Operation n begins when all operations up to n - 8 have ended. */

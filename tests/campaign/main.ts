@@ -1,10 +1,10 @@
 /** `deno task campaign`: long runs that test storage engines and real clusters; `--help` tells more. */
 
-import { defaulted, describeFlags, optional, parseFlags, type Values } from "../../cli/flags.ts";
-import * as kind from "../../cli/kinds.ts";
-import { counted, duration, paint, table } from "../../cli/paint.ts";
-import { Progress } from "../../cli/progress.ts";
-import { RealTerminal, type Terminal } from "../../cli/terminal.ts";
+import { defaulted, describeFlags, optional, parseFlags, type Values } from "../../cli/common/flags.ts";
+import * as kind from "../../cli/common/kinds.ts";
+import { counted, duration, paint, table } from "../../cli/common/paint.ts";
+import { Progress } from "../../cli/common/progress.ts";
+import { RealTerminal, type Terminal } from "../../cli/common/terminal.ts";
 import { type EngineName, ENGINES } from "../../storage/testing/engines.ts";
 import { rangesOf } from "./flip_campaign.ts";
 import { EXHIBITS } from "./flip_exhibits.ts";

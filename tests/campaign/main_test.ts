@@ -1,6 +1,6 @@
 /** Tests of the command line of the campaigns. */
 
-import { assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { World } from "../../cli/testing/world.ts";
 import { naiveEngine } from "../../storage/testing/naive_engine.ts";
 import { rangesOf } from "./flip_campaign.ts";

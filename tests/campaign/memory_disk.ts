@@ -11,7 +11,7 @@ import {
   type DiskFile,
   type Lock,
   type OpenOptions,
-} from "../../actors/runtime/environment.ts";
+} from "../../storage/env/environment.ts";
 
 /** The bytes of each file, by path; null for a directory. */
 export type Files = ReadonlyMap<string, Uint8Array | null>;

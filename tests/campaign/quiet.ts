@@ -1,6 +1,6 @@
 /** A log for runs whose messages nobody reads. */
 
-import type { Log } from "../../actors/runtime/environment.ts";
+import type { Log } from "../../storage/env/environment.ts";
 
 /** A log that drops every message. */
 export const quiet: Log = { debug() {}, info() {}, warn() {}, error() {}, with: () => quiet };

@@ -1,9 +1,9 @@
 /** The flags of the campaigns `absence` and `grow`, and what they mean. */
 
-import { defaulted, optional, type Values } from "../../cli/flags.ts";
-import * as kind from "../../cli/kinds.ts";
-import { Progress } from "../../cli/progress.ts";
-import type { Terminal } from "../../cli/terminal.ts";
+import { defaulted, optional, type Values } from "../../cli/common/flags.ts";
+import * as kind from "../../cli/common/kinds.ts";
+import { Progress } from "../../cli/common/progress.ts";
+import type { Terminal } from "../../cli/common/terminal.ts";
 import { absenceRun } from "./absence_campaign.ts";
 import { growRun } from "./grow_campaign.ts";
 import type { RealRun } from "./real_run.ts";

@@ -1,6 +1,6 @@
 /** Short runs of the campaigns `absence` and `grow`, and a test of the ledger that checks their reads. */
 
-import { assert, assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { World } from "../../cli/testing/world.ts";
 import { absenceRun } from "./absence_campaign.ts";
 import { growRun } from "./grow_campaign.ts";

@@ -1,6 +1,6 @@
 /** Tests of the campaign `sets`: a short run of real processes, and the classification of elements. */
 
-import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { countFates, type Element, type Fate, fateOf, newElement } from "./elements.ts";
 import { setRun } from "./set_campaign.ts";
 

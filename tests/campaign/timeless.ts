@@ -1,7 +1,7 @@
 /** An environment for looking at files. Its clock stands still, and its random numbers are the same every time. */
 
-import type { Clock, Disk, Log } from "../../actors/runtime/environment.ts";
-import { macrotask } from "../../actors/runtime/real/clock.ts";
+import type { Clock, Disk, Log } from "../../storage/env/environment.ts";
+import { macrotask } from "../../storage/env/real/clock.ts";
 import { SimulatedRandom } from "../../actors/simulated/random.ts";
 import type { Place } from "../../storage/testing/subject.ts";
 

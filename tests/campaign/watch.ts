@@ -3,10 +3,10 @@
  * status of the nodes.
  */
 
-import type { NodeStatus } from "../../actors/operator/operator_protocol.ts";
-import { size } from "../../cli/paint.ts";
-import { Progress } from "../../cli/progress.ts";
-import type { Terminal } from "../../cli/terminal.ts";
+import type { NodeStatus } from "../../actors/messages/operator_protocol.ts";
+import { size } from "../../cli/common/paint.ts";
+import { Progress } from "../../cli/common/progress.ts";
+import type { Terminal } from "../../cli/common/terminal.ts";
 import { sleep } from "../outside/harness.ts";
 import type { Customers } from "./customers.ts";
 import type { Fleet } from "./fleet.ts";

@@ -1,9 +1,9 @@
 /** Runs the test suite of `abstract-level` over the engines. */
 
 import suite from "abstract-level/test";
-import { realEnvironment } from "../../actors/runtime/real/mod.ts";
-import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
-import type { Engine, ScanPage } from "../../storage/engine.ts";
+import { realEnvironment } from "../../net/sockets/real_environment.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
+import type { Engine, ScanPage } from "../../storage/engine/engine.ts";
 import { ENGINES } from "../../storage/testing/engines.ts";
 import type { Place } from "../../storage/testing/subject.ts";
 import { MemoryDisk } from "../campaign/memory_disk.ts";

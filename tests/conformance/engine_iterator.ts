@@ -1,7 +1,7 @@
 /** An iterator of `abstract-level` over an engine. */
 
 import { AbstractIterator } from "abstract-level";
-import { compareBytes } from "../../actors/runtime/bytes.ts";
+import { compareBytes } from "../../storage/util/bytes.ts";
 import type { EngineLevel } from "./engine_level.ts";
 import { isInRange, type Range, rangeEntries, type ReadView } from "./read_view.ts";
 

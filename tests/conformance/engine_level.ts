@@ -7,7 +7,7 @@
  */
 
 import { AbstractLevel, AbstractSnapshot } from "abstract-level";
-import type { Change, Engine } from "../../storage/engine.ts";
+import type { Change, Engine } from "../../storage/engine/engine.ts";
 import { EngineIterator, type IteratorOptions } from "./engine_iterator.ts";
 import { now, PARTITION, rangeEntries, type ReadView, stored, viewOf } from "./read_view.ts";
 

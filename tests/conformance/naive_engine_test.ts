@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { assert, assertMatch, assertRejects } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { CONTRACT } from "../../storage/testing/contract.ts";
 import { FAULTS } from "../../storage/testing/faults.ts";
 import { type Bug, naiveEngine } from "../../storage/testing/naive_engine.ts";

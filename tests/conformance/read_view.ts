@@ -1,7 +1,7 @@
 /** Reads a database as it was at one moment. */
 
-import { compareBytes, concatBytes } from "../../actors/runtime/bytes.ts";
-import type { Engine, Entry, ScanOptions, ScanPage } from "../../storage/engine.ts";
+import { compareBytes, concatBytes } from "../../storage/util/bytes.ts";
+import type { Engine, Entry, ScanOptions, ScanPage } from "../../storage/engine/engine.ts";
 
 /** The partition that holds the database. */
 export const PARTITION = 7;

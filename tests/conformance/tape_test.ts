@@ -1,4 +1,4 @@
-import { assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { type Body, Runner } from "./tape.ts";
 
 async function failuresOf(body: Body): Promise<number> {

@@ -2,7 +2,7 @@
  * Draws an experiment in a terminal: the solutions side by side if there is room, and otherwise one below the other.
  */
 
-import { bar, clip, type Paint, width, wrap } from "../../cli/paint.ts";
+import { bar, clip, type Paint, width, wrap } from "../../cli/common/paint.ts";
 import type { Arrow, Column, Experiment, NodePicture, Played, Step } from "./experiment.ts";
 
 /** The narrowest column that is drawn beside others. */

@@ -3,7 +3,7 @@
  * uses a naive solution, and the other one is denamo.
  */
 
-import type { Flags, Values } from "../../cli/flags.ts";
+import type { Flags, Values } from "../../cli/common/flags.ts";
 
 /** An experiment. `deno task learn NAME` runs it. */
 export interface Experiment<F extends Flags = Flags> {

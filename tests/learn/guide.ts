@@ -1,6 +1,6 @@
 /** Writes the part of `LEARN.md` that leads through the experiments: `deno run -A tests/learn/guide.ts`. */
 
-import { wrap } from "../../cli/paint.ts";
+import { wrap } from "../../cli/common/paint.ts";
 import type { Experiment } from "./experiment.ts";
 import { EXPERIMENTS } from "./experiments/all.ts";
 

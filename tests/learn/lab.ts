@@ -3,14 +3,14 @@
  * nodes. They differ in their options, or in decision functions that a naive solution replaces.
  */
 
-import { decodeObject } from "../../actors/objects/codec.ts";
-import type { Dot } from "../../actors/objects/version_vector.ts";
-import type { ActorId, NodeId } from "../../actors/objects/ids.ts";
-import { decodeHint } from "../../actors/handoff/hint_record.ts";
+import { decodeObject } from "../../actors/dynamo/object/codec.ts";
+import type { Dot } from "../../actors/dynamo/object/version_vector.ts";
+import type { ActorId, NodeId } from "../../actors/dynamo/object/ids.ts";
+import { decodeHint } from "../../actors/replica_store/hint_record.ts";
 import { NODE_MEMORY_CORE } from "../../actors/node/stores.ts";
 import { REPLICA_STORE_CORE } from "../../actors/replica_store/options.ts";
-import { partitionOf } from "../../actors/ring_manager/ring.ts";
-import { decodeUtf8, encodeUtf8 } from "../../actors/runtime/bytes.ts";
+import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
+import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { SeenMessage } from "../../actors/simulated/wires.ts";
 import type { Simulation } from "../../actors/simulated/simulation.ts";
 import type { Client } from "../../net/client/client.ts";
@@ -18,8 +18,8 @@ import { DenamoError } from "../../net/client/errors.ts";
 import type { GetOptions, PutOptions } from "../../net/client/client_options.ts";
 import { Cluster, type ClusterOptions } from "../../net/cluster/cluster.ts";
 import { SIMULATED_PATH } from "../../net/cluster/machine.ts";
-import type { NodeCores } from "../../net/node.ts";
-import type { Engine } from "../../storage/engine.ts";
+import type { NodeCores } from "../../net/server/node.ts";
+import type { Engine } from "../../storage/engine/engine.ts";
 import { spokenIn } from "../sim/report/tap.ts";
 import { machine, replicasOf } from "../sim/stage.ts";
 import type { Arrow, Column, NodePicture, Played, Result, Step } from "./experiment.ts";

@@ -3,9 +3,9 @@
  * a reader would learn something wrong.
  */
 
-import { assert, assertEquals, assertMatch, assertNotEquals } from "../../actors/runtime/testing/assert.ts";
-import { parseFlags } from "../../cli/flags.ts";
-import { paint, width } from "../../cli/paint.ts";
+import { assert, assertEquals, assertMatch, assertNotEquals } from "../../storage/util/testing/assert.ts";
+import { parseFlags } from "../../cli/common/flags.ts";
+import { paint, width } from "../../cli/common/paint.ts";
 import { World } from "../../cli/testing/world.ts";
 import { drawHtml } from "./draw_html.ts";
 import { drawText } from "./draw_text.ts";

@@ -3,11 +3,11 @@
  * denamo.
  */
 
-import { defaulted, describeFlags, isHelp, optional, parseFlags } from "../../cli/flags.ts";
-import * as kind from "../../cli/kinds.ts";
-import { paint, wrap } from "../../cli/paint.ts";
-import { RealTerminal, type Terminal } from "../../cli/terminal.ts";
-import { didYouMean } from "../../net/client/suggest.ts";
+import { defaulted, describeFlags, isHelp, optional, parseFlags } from "../../cli/common/flags.ts";
+import * as kind from "../../cli/common/kinds.ts";
+import { paint, wrap } from "../../cli/common/paint.ts";
+import { RealTerminal, type Terminal } from "../../cli/common/terminal.ts";
+import { didYouMean } from "../../storage/util/suggest.ts";
 import { drawHtml } from "./draw_html.ts";
 import { drawText } from "./draw_text.ts";
 import type { Experiment } from "./experiment.ts";

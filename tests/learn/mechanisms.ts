@@ -1,12 +1,12 @@
 /** Naive solutions that several experiments use: nodes that repair nothing, and nodes that trust their clocks. */
 
-import { ReadQuorum } from "../../actors/coordinator/read_quorum.ts";
-import { compareDots } from "../../actors/objects/version_vector.ts";
-import { decodeObject } from "../../actors/objects/codec.ts";
-import { createVersion, type StoredObject } from "../../actors/objects/object.ts";
-import { choice } from "../../cli/kinds.ts";
-import { type Flag, optional } from "../../cli/flags.ts";
-import type { NodeCores } from "../../net/node.ts";
+import { ReadQuorum } from "../../actors/dynamo/quorum/read_quorum.ts";
+import { compareDots } from "../../actors/dynamo/object/version_vector.ts";
+import { decodeObject } from "../../actors/dynamo/object/codec.ts";
+import { createVersion, type StoredObject } from "../../actors/dynamo/object/object.ts";
+import { choice } from "../../cli/common/kinds.ts";
+import { type Flag, optional } from "../../cli/common/flags.ts";
+import type { NodeCores } from "../../net/server/node.ts";
 
 /** Reads find old copies, but do not repair them. */
 const NO_READ_REPAIR: NodeCores = {

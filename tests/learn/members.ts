@@ -1,6 +1,6 @@
 /** Members of a ring, for experiments that need no running nodes. */
 
-import type { Member } from "../../actors/ring_manager/ring.ts";
+import type { Member } from "../../actors/dynamo/ring/ring.ts";
 
 /** Makes a member. Members with higher indexes have higher ids. */
 export function memberOf(index: number, zone = ""): Member {

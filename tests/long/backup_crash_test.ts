@@ -3,18 +3,18 @@
  * full disks, and a crash at every step.
  */
 
-import { type Disk, DiskError, type Environment } from "../../actors/runtime/environment.ts";
-import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
+import { type Disk, DiskError, type Environment } from "../../storage/env/environment.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import {
   assert,
   assertEquals,
   assertMatch,
   assertRejects,
   assertThrows,
-} from "../../actors/runtime/testing/assert.ts";
+} from "../../storage/util/testing/assert.ts";
 import { Simulation } from "../../actors/simulated/simulation.ts";
-import type { Engine } from "../../storage/engine.ts";
-import { type EngineName, ENGINES, storeDirectory } from "../../storage/engines.ts";
+import type { Engine } from "../../storage/engine/engine.ts";
+import { type EngineName, ENGINES, storeDirectory } from "../../storage/engine/engines.ts";
 import { openEngine } from "../../storage/open.ts";
 import type { NodeJournal } from "../../actors/node/node_journal.ts";
 import { backUp, clearSnapshot } from "../../actors/node/backup.ts";
@@ -26,7 +26,7 @@ import { type Settings, settingsOf } from "../../actors/node/options.ts";
 import { Refused } from "../../actors/node/offline/directory.ts";
 import { planRestore, restore } from "../../actors/node/offline/restore.ts";
 import { verifyDirectory } from "../../actors/node/offline/inspect.ts";
-import { FULL_TRUST, NO_TRUST } from "../../actors/node/trust.ts";
+import { FULL_TRUST, NO_TRUST } from "../../actors/dynamo/recovery/trust.ts";
 import { savedTrust } from "../../actors/node/trust_record.ts";
 
 const NODE = "n1";

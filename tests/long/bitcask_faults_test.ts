@@ -1,7 +1,7 @@
 import { crc32 } from "node:zlib";
-import { crc32c } from "../../actors/runtime/crc32c.ts";
-import { assert, assertEquals, assertNotEquals, assertRejects } from "../../actors/runtime/testing/assert.ts";
-import { EngineError } from "../../storage/engine.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
+import { assert, assertEquals, assertNotEquals, assertRejects } from "../../storage/util/testing/assert.ts";
+import { EngineError } from "../../storage/engine/engine.ts";
 import { putRecordHeader, recordBytes, SEGMENT_HEADER_BYTES } from "../../storage/journal/format.ts";
 import { readSegment } from "../../storage/journal/reader.ts";
 import { readHeader } from "../../storage/journal/segments.ts";

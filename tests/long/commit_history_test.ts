@@ -1,6 +1,6 @@
 import fc from "fast-check";
-import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
-import { encodeMsgpack } from "../../actors/runtime/msgpack.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
+import { encodeMsgpack } from "../../storage/util/msgpack.ts";
 import { SimulatedRandom } from "../../actors/simulated/random.ts";
 import {
   type Acceptor,
@@ -16,12 +16,12 @@ import {
   type PrepareRequest,
   unchanged,
   type Voted,
-} from "../../actors/ring_manager/commit.ts";
-import { decodeAcceptor, encodeAcceptor } from "../../actors/ring_manager/commit_codec.ts";
-import { Proposal, type ProposalInput, type ProposalOutcome } from "../../actors/ring_manager/proposal.ts";
-import type { Ring } from "../../actors/ring_manager/ring.ts";
-import { encodeRing, ringDigest, sameRing } from "../../actors/ring_manager/ring_codec.ts";
-import { following, id, member, ringOf } from "../../actors/ring_manager/testing/rings.ts";
+} from "../../actors/dynamo/ring/paxos.ts";
+import { decodeAcceptor, encodeAcceptor } from "../../actors/dynamo/ring/paxos_codec.ts";
+import { Proposal, type ProposalInput, type ProposalOutcome } from "../../actors/dynamo/ring/proposal.ts";
+import type { Ring } from "../../actors/dynamo/ring/ring.ts";
+import { encodeRing, ringDigest, sameRing } from "../../actors/dynamo/ring/ring_codec.ts";
+import { following, id, member, ringOf } from "../../actors/dynamo/ring/testing/rings.ts";
 
 /** The functions that a planted bug may replace. */
 interface Core {

@@ -1,5 +1,5 @@
-import type { Disk, DiskFile } from "../../actors/runtime/environment.ts";
-import { assert, assertRejects } from "../../actors/runtime/testing/assert.ts";
+import type { Disk, DiskFile } from "../../storage/env/environment.ts";
+import { assert, assertRejects } from "../../storage/util/testing/assert.ts";
 import type { Operation } from "../../storage/testing/operation.ts";
 import { play } from "../../storage/testing/stories.ts";
 import type { Place, Subject } from "../../storage/testing/subject.ts";

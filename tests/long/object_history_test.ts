@@ -4,11 +4,11 @@
  */
 
 import fc from "fast-check";
-import { assert, assertEquals, equal } from "../../actors/runtime/testing/assert.ts";
-import { EMPTY_CLOCK } from "../../actors/objects/version_vector.ts";
-import { createVersion, type StoredObject } from "../../actors/objects/object.ts";
-import { liveValues } from "../../actors/objects/testing/objects.ts";
-import { includes, merge } from "../../actors/objects/merge.ts";
+import { assert, assertEquals, equal } from "../../storage/util/testing/assert.ts";
+import { EMPTY_CLOCK } from "../../actors/dynamo/object/version_vector.ts";
+import { createVersion, type StoredObject } from "../../actors/dynamo/object/object.ts";
+import { liveValues } from "../../actors/dynamo/object/testing/objects.ts";
+import { includes, merge } from "../../actors/dynamo/object/merge.ts";
 import {
   CORE,
   type Core,

@@ -5,14 +5,14 @@
  * replica may merge the object of another one, as in read repair and anti-entropy. One member at a time may be away.
  */
 
-import { encodeObject } from "../../actors/objects/codec.ts";
-import type { Shown } from "../../actors/objects/conflicts.ts";
-import { STORE_PREFIX } from "../../actors/objects/ids.ts";
-import type { Sibling, StoredObject, Write } from "../../actors/objects/object.ts";
-import { hasTally } from "../../actors/objects/tally.ts";
-import { type Clock, descends, type Dot } from "../../actors/objects/version_vector.ts";
-import { equalBytes } from "../../actors/runtime/bytes.ts";
-import { crc32c } from "../../actors/runtime/crc32c.ts";
+import { encodeObject } from "../../actors/dynamo/object/codec.ts";
+import type { Shown } from "../../actors/dynamo/object/conflicts.ts";
+import { STORE_PREFIX } from "../../actors/dynamo/object/ids.ts";
+import type { Sibling, StoredObject, Write } from "../../actors/dynamo/object/object.ts";
+import { hasTally } from "../../actors/dynamo/object/tally.ts";
+import { type Clock, descends, type Dot } from "../../actors/dynamo/object/version_vector.ts";
+import { equalBytes } from "../../storage/util/bytes.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
 import type { SimulatedRandom } from "../../actors/simulated/random.ts";
 import type { Product } from "./product.ts";
 import { choose, type Process, Violation, type World } from "./scheduler.ts";

@@ -1,6 +1,6 @@
 /** Assertions for the tests of the models. `MODEL_RUNS=20000 deno test -A tests/models` searches for longer. */
 
-import { assert, fail } from "../../actors/runtime/testing/assert.ts";
+import { assert, fail } from "../../storage/util/testing/assert.ts";
 import { type Counterexample, type Model, report, search } from "./scheduler.ts";
 
 /** How many schedules a test tries. */

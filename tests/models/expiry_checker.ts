@@ -3,7 +3,7 @@
  * a get and then a put, and knows only when these happened, what they asked, and what they were told.
  */
 
-import type { SiblingValue } from "../../actors/objects/object.ts";
+import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
 import { Violation, type World } from "./scheduler.ts";
 import { namesIn } from "./values.ts";
 

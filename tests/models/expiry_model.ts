@@ -1,18 +1,23 @@
 /**
  * A model of values that expire, with the commands of the Redis port and an expirer on each node.
  *
- * Every command reads a majority, and then writes once with the context of that read (`net/resp/store.ts`,
- * `actors/lead/lead.ts`). All nodes agree on the cluster's time, which decides about expiry. Their wall clocks, which
- * give the write times, are skewed.
+ * Every command reads a majority, and then writes once with the context of that read (`net/redis/store.ts`,
+ * `actors/coordinator/lead.ts`). All nodes agree on the cluster's time, which decides about expiry. Their wall clocks,
+ * which give the write times, are skewed.
  */
 
-import { effectOf } from "../../actors/lead/change.ts";
-import { canExpire, expiresAt } from "../../actors/objects/conflicts.ts";
-import { decodeSeen, encodeContext, type Seen } from "../../actors/objects/context.ts";
-import { seenIn, type SiblingValue, type StoredObject, type Write } from "../../actors/objects/object.ts";
-import { ageOf } from "../../actors/objects/tally.ts";
-import { descends } from "../../actors/objects/version_vector.ts";
-import { decodeUtf8, encodeUtf8 } from "../../actors/runtime/bytes.ts";
+import { effectOf } from "../../actors/messages/change.ts";
+import { canExpire, expiresAt } from "../../actors/dynamo/object/conflicts.ts";
+import { decodeSeen, encodeContext, type Seen } from "../../actors/dynamo/object/context.ts";
+import {
+  seenIn,
+  type SiblingValue,
+  type StoredObject,
+  type Write,
+} from "../../actors/dynamo/object/object.ts";
+import { ageOf } from "../../actors/dynamo/object/tally.ts";
+import { descends } from "../../actors/dynamo/object/version_vector.ts";
+import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { BACKGROUND_SPEEDS, Cluster, type Node } from "./cluster.ts";
 import { type ExpiryCall, ExpiryChecker } from "./expiry_checker.ts";
 import type { Product } from "./product.ts";

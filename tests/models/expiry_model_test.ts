@@ -1,5 +1,5 @@
-import { encodeContext } from "../../actors/objects/context.ts";
-import { ageOf } from "../../actors/objects/tally.ts";
+import { encodeContext } from "../../actors/dynamo/object/context.ts";
+import { ageOf } from "../../actors/dynamo/object/tally.ts";
 import { expectBroken, expectCaught, expectNone, RUNS } from "./expect.ts";
 import { type Command, expiryModel, type Workload } from "./expiry_model.ts";
 import { PRODUCT, type Product } from "./product.ts";

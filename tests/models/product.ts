@@ -1,8 +1,8 @@
 /** The functions of the product that the models drive. A test plants a bug by replacing one of them. */
 
-import { shownValues, youngest } from "../../actors/objects/conflicts.ts";
-import { merge } from "../../actors/objects/merge.ts";
-import { createVersion } from "../../actors/objects/object.ts";
+import { shownValues, youngest } from "../../actors/dynamo/object/conflicts.ts";
+import { merge } from "../../actors/dynamo/object/merge.ts";
+import { createVersion } from "../../actors/dynamo/object/object.ts";
 import { EXPIRER_CORE } from "../../actors/repair/expirer.ts";
 
 /** The real functions. The last two are single conditions inside actors, so they are repeated here. */

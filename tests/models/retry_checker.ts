@@ -1,6 +1,6 @@
 /** The rules of `retry_model.ts`. The checker knows only what clients have asked, were told, and can read. */
 
-import type { Shown } from "../../actors/objects/conflicts.ts";
+import type { Shown } from "../../actors/dynamo/object/conflicts.ts";
 import { Violation } from "./scheduler.ts";
 import { namesIn } from "./values.ts";
 

@@ -1,13 +1,13 @@
 /**
- * A model of writes that are re-sent (`actors/coordinator/attempts.ts` explains the rules).
+ * A model of writes that are re-sent (`actors/dynamo/quorum/attempts.ts` explains the rules).
  *
  * A client sends its write to a coordinator, which forwards it to a replica. Both may re-send. The processes are named
  * after their path: "A" is a client, "A.2" is the coordinator of its second attempt, and "A.2.1" is the replica that
  * gets the first attempt of this coordinator. An owner that coordinates a write forwards it to itself.
  */
 
-import { Attempts, CLIENT_STEP, NODE_STEP } from "../../actors/coordinator/attempts.ts";
-import type { Clock } from "../../actors/objects/version_vector.ts";
+import { Attempts, CLIENT_STEP, NODE_STEP } from "../../actors/dynamo/quorum/attempts.ts";
+import type { Clock } from "../../actors/dynamo/object/version_vector.ts";
 import { BACKGROUND_SPEEDS, Cluster } from "./cluster.ts";
 import type { Product } from "./product.ts";
 import { checkRead, isBlind, KINDS, type RetryCall } from "./retry_checker.ts";

@@ -3,7 +3,7 @@
  * the same number. So the digits of any value, even the sum of a counter, tell which calls are in it.
  */
 
-import { decodeUtf8, encodeUtf8 } from "../../actors/runtime/bytes.ts";
+import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 
 /** The names of the calls of a run. */
 export const NAMES: readonly string[] = [..."ABCDEFG"];

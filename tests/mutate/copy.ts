@@ -4,8 +4,8 @@
  */
 
 import { dirname, join } from "node:path";
-import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
-import { murmur3 } from "../../actors/runtime/murmur3.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { murmur3 } from "../../storage/util/murmur3.ts";
 import { findMutants, folderOf, type Mutant } from "./mutants.ts";
 import { runDeno } from "./processes.ts";
 import { switchable } from "./switchable.ts";

@@ -3,7 +3,7 @@
  * histories that reach it.
  */
 
-import { counted } from "../../cli/paint.ts";
+import { counted } from "../../cli/common/paint.ts";
 import type { Copy } from "./copy.ts";
 import type { HistoryLine } from "./histories.ts";
 import { runDeno } from "./processes.ts";

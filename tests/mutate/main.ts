@@ -5,11 +5,18 @@
 
 import { matchesGlob } from "node:path";
 import { fileURLToPath } from "node:url";
-import { defaulted, describeFlags, optional, parseFlags, toggled, type Values } from "../../cli/flags.ts";
-import * as kind from "../../cli/kinds.ts";
-import { counted, paint, table } from "../../cli/paint.ts";
-import { Progress } from "../../cli/progress.ts";
-import { RealTerminal, type Terminal } from "../../cli/terminal.ts";
+import {
+  defaulted,
+  describeFlags,
+  optional,
+  parseFlags,
+  toggled,
+  type Values,
+} from "../../cli/common/flags.ts";
+import * as kind from "../../cli/common/kinds.ts";
+import { counted, paint, table } from "../../cli/common/paint.ts";
+import { Progress } from "../../cli/common/progress.ts";
+import { RealTerminal, type Terminal } from "../../cli/common/terminal.ts";
 import { Copy } from "./copy.ts";
 import { type Harmless, harmlessProblems } from "./harmless.ts";
 import harmless from "./harmless.json" with { type: "json" };

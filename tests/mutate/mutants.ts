@@ -1,7 +1,7 @@
 /** All mutants of the project: every change that `mutators.ts` knows, in every file that decides about data. */
 
-import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
-import { murmur3 } from "../../actors/runtime/murmur3.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { murmur3 } from "../../storage/util/murmur3.ts";
 import { runDeno } from "./processes.ts";
 import type { Change } from "./mutators.ts";
 
@@ -18,14 +18,11 @@ export const FOLDERS = [
   "storage/journal",
   "storage/lsm",
   "storage/bitcask",
-  "actors/objects",
+  "actors/dynamo",
   "actors/replica_store",
   "actors/coordinator",
-  "actors/handoff",
   "actors/repair",
-  "actors/ring_manager",
-  "actors/gossiper",
-  "actors/node/trust",
+  "actors/membership",
   "actors/node/trust_keeper",
   "actors/node/trust_record",
 ] as const;

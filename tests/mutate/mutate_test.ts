@@ -1,6 +1,6 @@
 /** Tests of mutation testing on small sources, and a check of its list of harmless mutants. */
 
-import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { type Harmless, harmlessProblems } from "./harmless.ts";
 import harmless from "./harmless.json" with { type: "json" };
 import { failedTest } from "./judge.ts";

@@ -1,6 +1,6 @@
 /** Processes of Deno that judge mutants. A mutant may loop for ever or fill the memory, so each has limits. */
 
-import { eachLine } from "../../cli/local_node.ts";
+import { eachLine } from "../../cli/common/local_node.ts";
 
 /** How a process runs. */
 export interface ProcessOptions {

@@ -2,7 +2,7 @@
  * Tests of addresses with real processes: seeds with host names, members that move, and restores at new addresses.
  */
 
-import { assert, assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../mod.ts";
 import { denamo, freePorts, Scratch, Server, until } from "./harness.ts";
 

@@ -1,7 +1,7 @@
 /** Sets up machines as "Running it" says, and pastes the commands that denamo advises on the machines that it names. */
 
-import type { Help } from "../../actors/operator/verdict.ts";
-import { assert, assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
+import type { Help } from "../../actors/messages/verdict.ts";
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../mod.ts";
 import { type Running, Scratch, until } from "./harness.ts";
 import { Hosts, mayMakeHosts } from "./hosts.ts";

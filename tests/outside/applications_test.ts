@@ -1,6 +1,6 @@
 /** Libraries that are made for Redis use a cluster of three processes, without special options. */
 
-import { assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { freePorts, isInstalled, Running, runs, Scratch, Trio } from "./harness.ts";
 
 /** The libraries, in the latest versions that these tests were tried with. */

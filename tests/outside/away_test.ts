@@ -2,7 +2,7 @@
 
 import { Redis } from "ioredis";
 import { Client } from "../../mod.ts";
-import { assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { freePorts, Trio, until } from "./harness.ts";
 
 const KEYS = Array.from({ length: 120 }, (_, n) => `session:${n}`);

@@ -1,6 +1,6 @@
 /** Backs up a whole cluster of real processes, destroys it, and restores it. */
 
-import { assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import type { ClusterBackup } from "../../cli/commands/backup.ts";
 import { Client } from "../../mod.ts";
 import { denamo, type Ended, Scratch, Trio, until } from "./harness.ts";

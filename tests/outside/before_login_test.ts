@@ -3,15 +3,15 @@
 import { Redis } from "ioredis";
 import { once } from "node:events";
 import { createServer } from "node:http";
-import { decodeUtf8, encodeUtf8 } from "../../actors/runtime/bytes.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
-import { RealNetwork } from "../../actors/runtime/real/network.ts";
-import { assert, assertEquals, assertMatch, assertRejects } from "../../actors/runtime/testing/assert.ts";
-import { newAuthority, signedBy } from "../../cli/certificates.ts";
+import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { RealNetwork } from "../../net/sockets/network.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
+import { newAuthority, signedBy } from "../../cli/common/certificates.ts";
 import { Client } from "../../net/client/client.ts";
 import { Stranger } from "../../net/http/strangers.ts";
-import { Node, type NodeOptions } from "../../net/node.ts";
-import { encodeCommand, RedisClient } from "../../net/resp/testing/redis_client.ts";
+import { Node, type NodeOptions } from "../../net/server/node.ts";
+import { encodeCommand, RedisClient } from "../../net/redis/testing/redis_client.ts";
 import { freePorts, newSecret, Scratch, sleep, until } from "./harness.ts";
 
 const secrets = [newSecret()];

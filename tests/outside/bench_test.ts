@@ -1,6 +1,6 @@
 /** Runs `denamo bench` on real nodes. */
 
-import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import type { Report } from "../../cli/bench/report.ts";
 import { Client } from "../../mod.ts";
 import { denamo, denoRun, Running, Trio, until } from "./harness.ts";

@@ -1,7 +1,7 @@
 /** A cluster on a network with an attacker, and functions that do what the attacker does. */
 
 import { connect, type ConnectionOptions } from "node:tls";
-import { concatBytes, decodeUtf8 } from "../../actors/runtime/bytes.ts";
+import { concatBytes, decodeUtf8 } from "../../storage/util/bytes.ts";
 import { Client } from "../../net/client/client.ts";
 import { newSecret, type Running, Scratch, until } from "./harness.ts";
 import { Hosts } from "./hosts.ts";

@@ -1,4 +1,4 @@
-import { assert, assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { compile, type CompileOptions, TARGETS } from "../../cli/compile.ts";
 import { denoRun, Scratch } from "./harness.ts";
 

@@ -1,6 +1,6 @@
 /** Loads the scripts of `denamo completions` into real shells, and lets them complete command lines. */
 
-import { assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { type Shell, SHELLS } from "../../cli/completions.ts";
 import { run } from "../../cli/run.ts";
 import { World } from "../../cli/testing/world.ts";

@@ -3,10 +3,10 @@
  * process ends when its input ends.
  */
 
-import { realEnvironment } from "../../actors/runtime/real/mod.ts";
-import type { Context } from "../../cli/command.ts";
+import { realEnvironment } from "../../net/sockets/real_environment.ts";
+import type { Context } from "../../cli/common/command.ts";
 import { run } from "../../cli/run.ts";
-import { RealTerminal } from "../../cli/terminal.ts";
+import { RealTerminal } from "../../cli/common/terminal.ts";
 import { Client, Node } from "../../mod.ts";
 
 async function crashOnRequest(node: Node, terminal: RealTerminal): Promise<void> {

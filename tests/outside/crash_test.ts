@@ -1,6 +1,6 @@
 /** Tests of actors that crash: the process restarts them, counts the restarts, and ends if there are too many. */
 
-import { assert, assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { INTENSITY } from "../../actors/node/tree.ts";
 import { Client } from "../../mod.ts";
 import { Scratch, Server, Trio, until } from "./harness.ts";

@@ -1,7 +1,7 @@
 /** Tests of the dashboard in a real browser. They are skipped on a machine without Chromium. */
 
 import { type Browser, chromium, type Page } from "playwright-core";
-import { assert, assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../mod.ts";
 import { SCENES } from "../../net/http/page/testing/made_up.ts";
 import { keyText } from "../../net/http/page/words.js";

@@ -1,6 +1,6 @@
 /** A real node on a small file system that clients fill. */
 
-import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../net/client/client.ts";
 import { denamo, Scratch, Server, until } from "./harness.ts";
 

@@ -7,7 +7,7 @@
 
 import { Client } from "../../mod.ts";
 import type { ConnectOptions } from "../../net/api/client_mod.ts";
-import { PERMISSIONS, V8_FLAGS } from "../../cli/local_node.ts";
+import { PERMISSIONS, V8_FLAGS } from "../../cli/common/local_node.ts";
 
 /** The root of the repository. */
 export const ROOT = new URL("../..", import.meta.url);

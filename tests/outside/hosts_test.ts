@@ -1,6 +1,6 @@
 /** Runs a cluster on five simulated machines as the page "Running it" says, while networks and machines fail. */
 
-import { assertEquals, assertMatch, assertRejects } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../mod.ts";
 import { Scratch, sleep, until } from "./harness.ts";
 import { Hosts, mayMakeHosts } from "./hosts.ts";

@@ -6,8 +6,8 @@
  */
 
 import fc from "fast-check";
-import { concatBytes, decodeUtf8, encodeUtf8, toHex } from "../../actors/runtime/bytes.ts";
-import { assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
+import { concatBytes, decodeUtf8, encodeUtf8, toHex } from "../../storage/util/bytes.ts";
+import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import { HttpPort } from "../../net/http/http_port.ts";
 import { freePorts } from "./harness.ts";

@@ -2,13 +2,13 @@
 
 import Ajv from "ajv/2020";
 import { Validator } from "@seriousme/openapi-schema-validator";
-import { LIMITS } from "../../actors/runtime/limits.ts";
-import { assert, assertEquals, assertMatch, assertRejects } from "../../actors/runtime/testing/assert.ts";
-import { newAuthority, signedBy } from "../../cli/certificates.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
+import { newAuthority, signedBy } from "../../cli/common/certificates.ts";
 import { percentEncode } from "../../net/http/testing/api.ts";
 import type { HttpOptions } from "../../actors/node/options.ts";
 import { type Answerer, HttpPort } from "../../net/http/http_port.ts";
-import { Node, type NodeOptions } from "../../net/node.ts";
+import { Node, type NodeOptions } from "../../net/server/node.ts";
 import { Client } from "../../net/client/client.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import { freePorts, isInstalled, newSecret, ROOT, Scratch, Server, until } from "./harness.ts";

@@ -2,11 +2,11 @@
 
 import { X509Certificate } from "node:crypto";
 import { connect } from "node:tls";
-import { assert, assertEquals, assertMatch, assertThrows } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch, assertThrows } from "../../storage/util/testing/assert.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
-import { credentialsOf } from "../../actors/runtime/real/credentials.ts";
-import { followKeys, type NodeKeys, secretsFrom } from "../../cli/keys.ts";
-import type { Terminal } from "../../cli/terminal.ts";
+import { credentialsOf } from "../../net/sockets/credentials.ts";
+import { followKeys, type NodeKeys, secretsFrom } from "../../cli/common/keys.ts";
+import type { Terminal } from "../../cli/common/terminal.ts";
 import { Client } from "../../net/client/client.ts";
 import { denamo, freePorts, Scratch, Server, until } from "./harness.ts";
 

@@ -3,9 +3,9 @@
  * acknowledged write may be lost.
  */
 
-import { assert, assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../mod.ts";
-import { ENGINES } from "../../storage/engines.ts";
+import { ENGINES } from "../../storage/engine/engines.ts";
 import { sleep, Trio } from "./harness.ts";
 import { Workload } from "./workload.ts";
 

@@ -1,12 +1,12 @@
 /** A user with prefixes learns nothing about other keys, at any port. */
 
-import { decodeUtf8, encodeUtf8 } from "../../actors/runtime/bytes.ts";
-import { RealNetwork } from "../../actors/runtime/real/network.ts";
-import { assertEquals, assertRejects } from "../../actors/runtime/testing/assert.ts";
+import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
+import { RealNetwork } from "../../net/sockets/network.ts";
+import { assertEquals, assertRejects } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../net/client/client.ts";
 import { cursorOf } from "../../net/http/list_route.ts";
-import { Node } from "../../net/node.ts";
-import { RedisClient } from "../../net/resp/testing/redis_client.ts";
+import { Node } from "../../net/server/node.ts";
+import { RedisClient } from "../../net/redis/testing/redis_client.ts";
 import { freePorts, newSecret, Scratch } from "./harness.ts";
 
 /** Start a node with all ports and one partition, and add the user `shop` with the prefixes `cart:` and `session:`. */

@@ -2,9 +2,9 @@
  * Tests of clusters on machines that have only IPv6 addresses, are reached by name, or are behind a forwarded port.
  */
 
-import { assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../net/client/client.ts";
-import { Node, type NodeOptions } from "../../net/node.ts";
+import { Node, type NodeOptions } from "../../net/server/node.ts";
 import { freePorts, newSecret, Scratch, until } from "./harness.ts";
 
 const secrets = [newSecret()];

@@ -5,13 +5,13 @@
  * To look at the dashboard while you change it: `deno run -A tests/outside/made_up_server.ts down 8090`.
  */
 
-import type { Explanation } from "../../actors/operator/explain_answer.ts";
-import type { Preview } from "../../actors/operator/operator_protocol.ts";
-import { type Change, plan } from "../../actors/ring_manager/plan.ts";
-import { type Member, partitionOf, preferenceList } from "../../actors/ring_manager/ring.ts";
+import type { Explanation } from "../../actors/messages/explain_answer.ts";
+import type { Preview } from "../../actors/messages/operator_protocol.ts";
+import { type Change, plan } from "../../actors/dynamo/ring/plan.ts";
+import { type Member, partitionOf, preferenceList } from "../../actors/dynamo/ring/ring.ts";
 import type { Span } from "../../actors/runtime/tracing.ts";
 import { EVERY_MS } from "../../net/http/event_routes.ts";
-import { pageRoutes } from "../../net/http/page/page_files.ts";
+import { pageRoutes } from "../../net/http/page_files.ts";
 import { MadeUp, type Scene, SCENES } from "../../net/http/page/testing/made_up.ts";
 import { percentDecode, splitTarget } from "../../net/http/parameters.ts";
 

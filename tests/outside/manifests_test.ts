@@ -1,5 +1,5 @@
 import { parseAll } from "@std/yaml";
-import { assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { ROOT } from "./harness.ts";
 
 const read = (name: string) => Deno.readTextFileSync(new URL(`cli/conf/${name}`, ROOT));

@@ -1,7 +1,7 @@
 /** Builds the npm package of the client, installs it in an empty folder, and uses it in Node. */
 
 import { buildPackage } from "../../cli/npm.ts";
-import { assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import type { ConnectOptions } from "../../net/api/client_mod.ts";
 import { isInstalled, newSecret, ROOT, Running, Scratch, Trio } from "./harness.ts";
 

@@ -1,7 +1,7 @@
-/** A project outside the checkout imports denamo, as `net/CLIENT.md` describes it. */
+/** A project outside the checkout imports denamo, as `net/client/README.md` describes it. */
 
 import { fileURLToPath } from "node:url";
-import { assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
 
 const PROGRAM = `
 import { Client, Cluster } from "@denamo/denamo";
@@ -11,10 +11,10 @@ await client.set("greeting", "hello");
 console.log((await client.get("greeting")).text());
 `;
 
-Deno.test("a project with the deno.json of net/CLIENT.md can start a node and use it", async () => {
+Deno.test("a project with the deno.json of net/client/README.md can start a node and use it", async () => {
   const checkout = fileURLToPath(new URL("../..", import.meta.url));
   const [, configuration] = /```json\n(\{\s+"links".*?)```/s.exec(
-    Deno.readTextFileSync(`${checkout}/net/CLIENT.md`),
+    Deno.readTextFileSync(`${checkout}/net/client/README.md`),
   )!;
   const cwd = Deno.makeTempDirSync({ prefix: "denamo-project-" });
   try {

@@ -1,7 +1,7 @@
 /** Runs the commands of `cli/RUNNING.md`, the page that tells operators how to run a cluster. */
 
 import { dirname } from "node:path";
-import { assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { ROOT, type Running, until } from "./harness.ts";
 import type { Hosts } from "./hosts.ts";
 

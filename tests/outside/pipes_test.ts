@@ -1,8 +1,8 @@
 /** Tests of commands whose standard streams are slow, non-blocking, closed or full. */
 
-import { assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../net/client/client.ts";
-import { Node } from "../../net/node.ts";
+import { Node } from "../../net/server/node.ts";
 import { denoRun, Scratch, VARIABLES } from "./harness.ts";
 
 const hasPerl = Deno.build.os === "linux" &&

@@ -1,8 +1,8 @@
 /** Tests of nodes behind a load balancer or a proxy. */
 
-import { assert, assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../net/client/client.ts";
-import { Node, type NodeOptions } from "../../net/node.ts";
+import { Node, type NodeOptions } from "../../net/server/node.ts";
 import { freePorts, isInstalled, ROOT, Running, Scratch, until } from "./harness.ts";
 
 function start(path: string, more: NodeOptions): Promise<Node> {

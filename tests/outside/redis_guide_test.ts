@@ -1,6 +1,6 @@
 /** Follows the section "Redis clients" of the page "Running it" on two simulated machines. */
 
-import { assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
+import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { isInstalled, Scratch } from "./harness.ts";
 import { Hosts, mayMakeHosts } from "./hosts.ts";
 import { blocksOf, Operator } from "./page.ts";

@@ -2,7 +2,7 @@
 
 import { Redis } from "ioredis";
 import { createClient, createSentinel } from "redis";
-import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { freePorts, isInstalled, Running, runs, Trio, until } from "./harness.ts";
 
 /** How long operations may fail after a node was killed. */

@@ -1,13 +1,13 @@
 /** Redis itself and a simulated cluster get the same commands, and must give the same replies. */
 
 import fc from "fast-check";
-import { RealNetwork } from "../../actors/runtime/real/network.ts";
-import { assertEquals } from "../../actors/runtime/testing/assert.ts";
-import { WRONG_TYPE } from "../../net/resp/collection.ts";
-import { COLLECTIONS, COLLECTIONS_3 } from "../../net/resp/testing/collections_dialogue.ts";
-import { DIALOGUE } from "../../net/resp/testing/dialogue.ts";
-import { type Answer, RedisClient } from "../../net/resp/testing/redis_client.ts";
-import { simulated } from "../../net/resp/testing/simulated.ts";
+import { RealNetwork } from "../../net/sockets/network.ts";
+import { assertEquals } from "../../storage/util/testing/assert.ts";
+import { WRONG_TYPE } from "../../net/redis/collection.ts";
+import { COLLECTIONS, COLLECTIONS_3 } from "../../net/redis/testing/collections_dialogue.ts";
+import { DIALOGUE } from "../../net/redis/testing/dialogue.ts";
+import { type Answer, RedisClient } from "../../net/redis/testing/redis_client.ts";
+import { simulated } from "../../net/redis/testing/simulated.ts";
 import { freePorts, isInstalled, Running, until } from "./harness.ts";
 
 const ignore = !isInstalled("redis-server");

@@ -3,10 +3,10 @@
  * with another protocol.
  */
 
-import { assert, assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
-import { crc32c } from "../../actors/runtime/crc32c.ts";
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
 import { Client } from "../../mod.ts";
-import { PROTOCOL_VERSION } from "../../actors/runtime/protocol_version.ts";
+import { PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
 import { denamo, denoRun, type Ended, Scratch, Server, Trio, VARIABLES } from "./harness.ts";
 import { Workload } from "./workload.ts";
 

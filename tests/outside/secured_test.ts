@@ -1,11 +1,11 @@
 /** Tests of a cluster that other machines can reach, so that it needs a secret. */
 
 import { hkdfSync, X509Certificate } from "node:crypto";
-import { credentialsOf } from "../../actors/runtime/real/credentials.ts";
-import { assertEquals, assertMatch, assertRejects } from "../../actors/runtime/testing/assert.ts";
+import { credentialsOf } from "../../net/sockets/credentials.ts";
+import { assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../net/client/client.ts";
 import { DenamoError } from "../../net/client/errors.ts";
-import { Node, type NodeOptions } from "../../net/node.ts";
+import { Node, type NodeOptions } from "../../net/server/node.ts";
 import { freePorts, newSecret, Scratch, until } from "./harness.ts";
 
 const [OURS, THEIRS] = [newSecret(), newSecret()];

@@ -3,7 +3,7 @@
  * pauses a node while the others go on.
  */
 
-import { assert, assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../mod.ts";
 import { freePorts, Scratch, Server, sleep, Trio, until } from "./harness.ts";
 import { Workload } from "./workload.ts";

@@ -46,8 +46,8 @@ const hello = await clientHello();
 
 /** The network of a client that knows the secret. */
 async function insider() {
-  const { credentialsOf } = await import("../../actors/runtime/real/credentials.ts");
-  const { SecureNetwork } = await import("../../actors/runtime/real/secure_network.ts");
+  const { credentialsOf } = await import("../../net/sockets/credentials.ts");
+  const { SecureNetwork } = await import("../../net/sockets/secure_network.ts");
   return new SecureNetwork(await credentialsOf({ secrets: [Deno.readTextFileSync(secretPath)] }));
 }
 

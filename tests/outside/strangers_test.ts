@@ -3,17 +3,17 @@
  * from connecting.
  */
 
-import { concatBytes, encodeUtf8 } from "../../actors/runtime/bytes.ts";
-import { crc32c } from "../../actors/runtime/crc32c.ts";
-import { credentialsOf } from "../../actors/runtime/real/credentials.ts";
-import { assert, assertEquals, assertMatch, assertRejects } from "../../actors/runtime/testing/assert.ts";
+import { concatBytes, encodeUtf8 } from "../../storage/util/bytes.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
+import { credentialsOf } from "../../net/sockets/credentials.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../net/client/client.ts";
-import { FrameWriter } from "../../net/wire/frame_writer.ts";
+import { FrameWriter } from "../../net/wire/frames/frame_writer.ts";
 import { HELLO, MAGIC } from "../../net/wire/messages/handshake_messages.ts";
-import { PROTOCOL_VERSION } from "../../actors/runtime/protocol_version.ts";
+import { PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
 import { writeMessage } from "../../net/wire/messages/message.ts";
 import { PUT } from "../../net/wire/messages/key_messages.ts";
-import { Node, type NodeOptions } from "../../net/node.ts";
+import { Node, type NodeOptions } from "../../net/server/node.ts";
 import { answerTo, Besieged, PORT, Relay, secretAnswerTo, socketsOn, STRANGER } from "./besieged.ts";
 import { newSecret, Scratch, until } from "./harness.ts";
 import { Hosts, mayMakeHosts } from "./hosts.ts";

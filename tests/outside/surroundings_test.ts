@@ -4,7 +4,7 @@
  */
 
 import { connect } from "node:net";
-import { assert, assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../mod.ts";
 import { denoRun, freePorts, joined, ROOT, Running, Scratch, Server, until } from "./harness.ts";
 
@@ -192,7 +192,7 @@ Deno.test("FAULTS 69: the program listens for signals before it loads its other 
     const { dependencies = [] } = modules.find((module) => module.specifier === specifier)!;
     for (const { isDynamic, code } of dependencies) if (!isDynamic && code) loaded.add(code.specifier);
   }
-  const first = ["cli/before_loading.ts"].map((path) => new URL(path, ROOT).href);
+  const first = ["cli/common/before_loading.ts"].map((path) => new URL(path, ROOT).href);
   assertEquals([...loaded], [main, ...first]);
 });
 

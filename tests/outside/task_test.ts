@@ -1,8 +1,8 @@
 /** Runs the tasks with which the README begins, and the task that compiles the program. */
 
 import { dirname } from "node:path";
-import { assert, assertEquals, assertMatch, assertRejects } from "../../actors/runtime/testing/assert.ts";
-import { LocalNode } from "../../cli/local_node.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
+import { LocalNode } from "../../cli/common/local_node.ts";
 import { denamo, freePorts, ROOT, Running, Scratch, Server, until, VARIABLES } from "./harness.ts";
 
 /** Run `deno task` with these arguments and additional environment variables. */

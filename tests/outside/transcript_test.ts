@@ -3,7 +3,7 @@
  * runs the examples in denamo's manual for adding, removing and replacing members.
  */
 
-import { assert, assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../mod.ts";
 import { denamo, freePorts, Scratch, Server, until } from "./harness.ts";
 

@@ -1,6 +1,6 @@
 /** Tests of users, who know a password but not the secret of the cluster. */
 
-import { assert, assertEquals, assertMatch, assertRejects } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../net/client/client.ts";
 import type { ConnectOptions } from "../../net/client/client_options.ts";
 import { DenamoError } from "../../net/client/errors.ts";

@@ -1,6 +1,6 @@
 /** Runs `denamo watch` in a terminal, as a user does. */
 
-import { assert, assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { denoRun, Trio, until, VARIABLES } from "./harness.ts";
 
 /** Whether the program `script` of util-linux is installed. It runs a command in a terminal of its own. */

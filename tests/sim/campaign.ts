@@ -1,7 +1,7 @@
 /** A campaign plays the histories of many seeds on all cores, and reduces those that fail. */
 
 import { dirname } from "node:path";
-import { counted } from "../../cli/paint.ts";
+import { counted } from "../../cli/common/paint.ts";
 import { isFair, type Plan, planOf, type PlanOptions } from "./plans/plan.ts";
 import { describePlan, writePlan } from "./plans/plan_file.ts";
 import type { Pool } from "./pool.ts";

@@ -3,10 +3,10 @@
  * node, and all nodes are asked for their state.
  */
 
-import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { Client } from "../../net/client/client.ts";
 import type { Cluster } from "../../net/cluster/cluster.ts";
-import type { Engine } from "../../storage/engine.ts";
+import type { Engine } from "../../storage/engine/engine.ts";
 import type { Ending, NodeView, ReplicaState, TreeState } from "./checkers/checkers.ts";
 import { contentOf } from "./checkers/ending_checkers.ts";
 import { untilExpired } from "./checkers/expired.ts";

@@ -12,18 +12,18 @@ import {
   parseFlags,
   toggled,
   type Values,
-} from "../../cli/flags.ts";
-import * as kind from "../../cli/kinds.ts";
-import { RealTerminal, type Terminal } from "../../cli/terminal.ts";
+} from "../../cli/common/flags.ts";
+import * as kind from "../../cli/common/kinds.ts";
+import { RealTerminal, type Terminal } from "../../cli/common/terminal.ts";
 import { FAULT_KINDS } from "../../actors/simulated/faults.ts";
-import { DEFAULT_ENGINE, ENGINES } from "../../storage/engines.ts";
+import { DEFAULT_ENGINE, ENGINES } from "../../storage/engine/engines.ts";
 import { campaign, oneOfEach, shrinkFailure } from "./campaign.ts";
 import { faultTable } from "./report/fault_table.ts";
 import { KIND_NAMES, KINDS } from "./plans/kinds.ts";
 import { type Plan, planOf, type PlanOptions } from "./plans/plan.ts";
 import { describePlan, MOST_NODES, readPlan } from "./plans/plan_file.ts";
 import { Pool } from "./pool.ts";
-import { Progress } from "../../cli/progress.ts";
+import { Progress } from "../../cli/common/progress.ts";
 import { faultOfFile, type Looks, replay } from "./replay.ts";
 import { summarize } from "./report/summary.ts";
 import { kindOf, type Verdict } from "./checkers/verdict.ts";

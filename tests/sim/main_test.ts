@@ -1,7 +1,7 @@
 /** The command line of the simulator. */
 
 import { World } from "../../cli/testing/world.ts";
-import { assert, assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { type Fault, FAULT_KINDS } from "../../actors/simulated/faults.ts";
 import { shrinkFailure } from "./campaign.ts";
 import { main } from "./main.ts";

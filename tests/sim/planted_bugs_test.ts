@@ -3,8 +3,8 @@
  * what clients saw or by what the replicas hold at the end. The same history without the bug must pass the checkers.
  */
 
-import { createVersion } from "../../actors/objects/object.ts";
-import { assert, assertEquals } from "../../actors/runtime/testing/assert.ts";
+import { createVersion } from "../../actors/dynamo/object/object.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { planOf } from "./plans/plan.ts";
 import { type Bug, HonestTwins, hunt, planFor, SEEDS, TORN } from "./planted/bug.ts";
 import { PLANTED, row } from "./planted/planted.ts";

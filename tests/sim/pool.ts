@@ -3,8 +3,8 @@
  * process is lost. The history counts as a failure with its seed, and a new process takes over.
  */
 
-import { eachLine } from "../../cli/local_node.ts";
-import { STOPS } from "../../cli/before_loading.ts";
+import { eachLine } from "../../cli/common/local_node.ts";
+import { STOPS } from "../../cli/common/before_loading.ts";
 import type { Plan } from "./plans/plan.ts";
 import { brokenOff, VERDICT, type Verdict } from "./checkers/verdict.ts";
 

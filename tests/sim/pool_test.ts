@@ -1,7 +1,7 @@
 /** The pool of worker processes, with real workers and with programs that fail. */
 
-import { assert, assertEquals, assertMatch } from "../../actors/runtime/testing/assert.ts";
-import { STOPS } from "../../cli/before_loading.ts";
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
+import { STOPS } from "../../cli/common/before_loading.ts";
 import { callsOf, planOf } from "./plans/plan.ts";
 import { Pool } from "./pool.ts";
 import { kindOf, verdictOf } from "./checkers/verdict.ts";

@@ -1,10 +1,10 @@
 /** Strings, as clients of the Redis port read and write them. */
 
-import type { Environment } from "../../actors/runtime/environment.ts";
-import { LIMITS } from "../../actors/runtime/limits.ts";
+import type { Environment } from "../../storage/env/environment.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import { DenamoError } from "../../net/client/errors.ts";
 import type { Cluster } from "../../net/cluster/cluster.ts";
-import { type Answer, RedisClient } from "../../net/resp/testing/redis_client.ts";
+import { type Answer, RedisClient } from "../../net/redis/testing/redis_client.ts";
 import type { Plan } from "./plans/plan.ts";
 
 /** The Redis port of every node. */

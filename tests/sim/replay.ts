@@ -2,7 +2,7 @@
 
 import { dirname } from "node:path";
 import type { LogLine } from "../../actors/simulated/simulation.ts";
-import type { Terminal } from "../../cli/terminal.ts";
+import type { Terminal } from "../../cli/common/terminal.ts";
 import { isFair, type Plan } from "./plans/plan.ts";
 import { describePlan } from "./plans/plan_file.ts";
 import { timelineOf, watch } from "./report/timeline.ts";

@@ -3,16 +3,16 @@
  * is read from all replicas, through every node. The checkers judge what clients saw, and the final state.
  */
 
-import { TWO_RINGS } from "../../actors/gossiper/gossiper.ts";
-import { VOTED } from "../../actors/repair/mover.ts";
+import { TWO_RINGS } from "../../actors/membership/gossiper.ts";
+import { VOTED } from "../../actors/membership/rebalancer.ts";
 import { CRASHED } from "../../actors/runtime/cell.ts";
 import { FAULTS, MEMBERSHIP } from "../../actors/simulated/faults.ts";
 import type { SeenMessage } from "../../actors/simulated/wires.ts";
 import type { LogLine, Simulation } from "../../actors/simulated/simulation.ts";
 import type { Client } from "../../net/client/client.ts";
 import { Cluster, type ClusterOptions } from "../../net/cluster/cluster.ts";
-import type { NodeOptions } from "../../net/node.ts";
-import type { Engine } from "../../storage/engine.ts";
+import type { NodeOptions } from "../../net/server/node.ts";
+import type { Engine } from "../../storage/engine/engine.ts";
 import { check, type Ending, type Evidence, lateRetries, type Violation } from "./checkers/checkers.ts";
 import { Durability } from "./checkers/durability.ts";
 import { clockErrorOf } from "./checkers/expired.ts";

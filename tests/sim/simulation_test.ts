@@ -3,10 +3,10 @@
  * what the cluster promises. `deno task sim` makes more histories.
  */
 
-import { DEFAULT_ENGINE, ENGINES } from "../../storage/engines.ts";
-import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
-import { assert, assertEquals, assertMatch, assertNotEquals } from "../../actors/runtime/testing/assert.ts";
-import { RealTerminal } from "../../cli/terminal.ts";
+import { DEFAULT_ENGINE, ENGINES } from "../../storage/engine/engines.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { assert, assertEquals, assertMatch, assertNotEquals } from "../../storage/util/testing/assert.ts";
+import { RealTerminal } from "../../cli/common/terminal.ts";
 import { Cluster } from "../../net/cluster/cluster.ts";
 import { main } from "./main.ts";
 import { explainRun } from "./checkers/conviction.ts";

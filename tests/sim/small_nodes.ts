@@ -3,17 +3,17 @@
  * files are completed and rewritten, hint stores fill up, and lists take several pages.
  */
 
-import { HINT_STORE_CORE } from "../../actors/handoff/hint_store.ts";
+import { HINT_STORE_CORE } from "../../actors/replica_store/hint_store.ts";
 import { exchange } from "../../actors/repair/exchange.ts";
-import { HashTree } from "../../actors/repair/hash_tree.ts";
-import { hasLongHistory } from "../../actors/objects/history.ts";
-import { isSimple } from "../../actors/objects/simple.ts";
-import { createVersion, type Write } from "../../actors/objects/object.ts";
-import type { NodeCores } from "../../net/node.ts";
+import { HashTree } from "../../actors/dynamo/merkle/hash_tree.ts";
+import { hasLongHistory } from "../../actors/dynamo/object/history.ts";
+import { isSimple } from "../../actors/dynamo/object/simple.ts";
+import { createVersion, type Write } from "../../actors/dynamo/object/object.ts";
+import type { NodeCores } from "../../net/server/node.ts";
 import { NODE_MEMORY_CORE } from "../../actors/node/stores.ts";
-import type { Engine, ScanOptions } from "../../storage/engine.ts";
+import type { Engine, ScanOptions } from "../../storage/engine/engine.ts";
 import { withChanges } from "../../storage/testing/with_changes.ts";
-import type { EngineName } from "../../storage/engines.ts";
+import type { EngineName } from "../../storage/engine/engines.ts";
 import type { Plan } from "./plans/plan.ts";
 
 /**

@@ -1,13 +1,13 @@
 /** Functions for tests that simulate a whole cluster. */
 
-import { encodeUtf8 } from "../../actors/runtime/bytes.ts";
-import { assertInstanceOf, fail } from "../../actors/runtime/testing/assert.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { assertInstanceOf, fail } from "../../storage/util/testing/assert.ts";
 import type { Simulation } from "../../actors/simulated/simulation.ts";
 import type { Client } from "../../net/client/client.ts";
 import { DenamoError } from "../../net/client/errors.ts";
 import { Cluster, type ClusterOptions } from "../../net/cluster/cluster.ts";
-import { Node } from "../../net/node.ts";
-import type { Member } from "../../actors/ring_manager/ring.ts";
+import { Node } from "../../net/server/node.ts";
+import type { Member } from "../../actors/dynamo/ring/ring.ts";
 import type { Cores } from "./small_nodes.ts";
 
 /** A simulated cluster, and tools to control it. */

@@ -3,8 +3,8 @@
  * text on each line. A mark before each verdict tells it from other output.
  */
 
-import { eachLine } from "../../cli/local_node.ts";
-import { STOPS } from "../../cli/before_loading.ts";
+import { eachLine } from "../../cli/common/local_node.ts";
+import { STOPS } from "../../cli/common/before_loading.ts";
 import { judge, VERDICT } from "./checkers/verdict.ts";
 
 // Ignore Ctrl-C and SIGTERM. The parent process handles them, and ends this process.

@@ -3,7 +3,7 @@
  * and delete. All puts have different values, so a history shows which write a value comes from.
  */
 
-import { decodeUtf8 } from "../../actors/runtime/bytes.ts";
+import { decodeUtf8 } from "../../storage/util/bytes.ts";
 import type { Client } from "../../net/client/client.ts";
 import type { DeleteOptions, GetOptions, PutOptions } from "../../net/client/client_options.ts";
 import { DenamoError } from "../../net/client/errors.ts";

@@ -1,13 +1,13 @@
 /**
  * Opens the data directory of a node that does not run. Reading it changes nothing: even damage that a node would
- * repair stays as it is (`actors/runtime/still_disk.ts`). Meanwhile no node can start on the directory.
+ * repair stays as it is (`storage/env/overlay_disk.ts`). Meanwhile no node can start on the directory.
  */
 
-import { type Disk, DiskError, type Environment } from "../../runtime/environment.ts";
-import { StillDisk } from "../../runtime/still_disk.ts";
+import { type Disk, DiskError, type Environment } from "../../../storage/env/environment.ts";
+import { StillDisk } from "../../../storage/env/overlay_disk.ts";
 import { errorMessage } from "../../runtime/supervisor.ts";
-import { type Damage, type Engine, EngineError } from "../../../storage/engine.ts";
-import { type EngineName, ENGINES, storeDirectory } from "../../../storage/engines.ts";
+import { type Damage, type Engine, EngineError } from "../../../storage/engine/engine.ts";
+import { type EngineName, ENGINES, storeDirectory } from "../../../storage/engine/engines.ts";
 import type { NodeJournal } from "../node_journal.ts";
 import { lookInto } from "../../../storage/open.ts";
 import { journalDirectory, loadVote, openJournal } from "../data_directory.ts";

@@ -1,8 +1,8 @@
 /** Lists everything in the stores of a data directory, key by key. */
 
-import { decodeObject } from "../../objects/codec.ts";
-import { type StoredObject, verifyValues } from "../../objects/object.ts";
-import { type Damage, type Engine, EngineError } from "../../../storage/engine.ts";
+import { decodeObject } from "../../dynamo/object/codec.ts";
+import { type StoredObject, verifyValues } from "../../dynamo/object/object.ts";
+import { type Damage, type Engine, EngineError } from "../../../storage/engine/engine.ts";
 import { holding, storesIn, type Tools, withStore } from "./directory.ts";
 
 export interface DumpedKey {

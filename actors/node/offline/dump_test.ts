@@ -1,7 +1,7 @@
-import { encodeUtf8 } from "../../runtime/bytes.ts";
-import { assertEquals } from "../../runtime/testing/assert.ts";
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
+import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { Simulation } from "../../simulated/simulation.ts";
-import { storeDirectory } from "../../../storage/engines.ts";
+import { storeDirectory } from "../../../storage/engine/engines.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { openJournal } from "../data_directory.ts";
 import { dumpDirectory } from "./dump.ts";

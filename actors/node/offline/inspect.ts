@@ -1,14 +1,14 @@
 /** Describes, verifies and compacts a data directory. The node must not run. */
 
-import type { Damage, EngineStats } from "../../../storage/engine.ts";
-import { storeDirectory } from "../../../storage/engines.ts";
+import type { Damage, EngineStats } from "../../../storage/engine/engine.ts";
+import { storeDirectory } from "../../../storage/engine/engines.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { loadVote } from "../data_directory.ts";
 import type { OnProgress } from "../directories.ts";
 import { missingFrom } from "../backup_manifest.ts";
 import type { NodeJournal } from "../node_journal.ts";
 import { backupProblem } from "../occupied.ts";
-import { Reserve, reserveDisk } from "../reserve.ts";
+import { Reserve, reserveDisk } from "../../../storage/env/reserve.ts";
 import { fileSizes } from "../stores.ts";
 import { savedTrust } from "../trust_record.ts";
 import { asRefusal, holding, Refused, storesIn, type Tools, withJournal, withStore } from "./directory.ts";

@@ -16,13 +16,13 @@
  * reach each other.
  */
 
-import type { Damage } from "../../../storage/engine.ts";
-import { ENGINES, storeDirectory } from "../../../storage/engines.ts";
-import { makeDurableDirectory } from "../../../storage/files.ts";
+import type { Damage } from "../../../storage/engine/engine.ts";
+import { ENGINES, storeDirectory } from "../../../storage/engine/engines.ts";
+import { makeDurableDirectory } from "../../../storage/engine/files.ts";
 import { type BackupManifest, MANIFEST, readManifest } from "../backup_manifest.ts";
-import type { Ring } from "../../ring_manager/ring.ts";
+import type { Ring } from "../../dynamo/ring/ring.ts";
 import { errorMessage } from "../../runtime/supervisor.ts";
-import { namesIn } from "../../runtime/tree_disk.ts";
+import { namesIn } from "../../../storage/env/tree_disk.ts";
 import { claimEmpty, contentsOf, copyFiles, isFree, type OnProgress, removeTree } from "../directories.ts";
 import { beginCluster, journalDirectory } from "../data_directory.ts";
 import { nestingProblem, RESTORING } from "../occupied.ts";

@@ -1,8 +1,8 @@
 /** Creates the trust of a node for tests of a single actor. */
 
 import type { NodeJournal } from "../node_journal.ts";
-import { type Evidence, FULL_TRUST } from "../trust.ts";
-import { TrustKeeper } from "../trust_keeper.ts";
+import { type Evidence, FULL_TRUST } from "../../dynamo/recovery/trust.ts";
+import { JournalTrustKeeper } from "../trust_keeper.ts";
 
 /** The evidence of a member that has forgotten nothing, and that the other member has confirmed. */
 export const CONFIRMED: Evidence = {
@@ -20,6 +20,6 @@ export const CONFIRMED: Evidence = {
 export function testTrust(
   doubts: Partial<Evidence> = {},
   setAll: NodeJournal["setAll"] = () => Promise.resolve(),
-): TrustKeeper {
-  return new TrustKeeper({ ...CONFIRMED, ...doubts }, { setAll, settle: () => Promise.resolve() });
+): JournalTrustKeeper {
+  return new JournalTrustKeeper({ ...CONFIRMED, ...doubts }, { setAll, settle: () => Promise.resolve() });
 }

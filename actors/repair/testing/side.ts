@@ -5,20 +5,20 @@
  */
 
 import type { Body, Reply } from "../../runtime/messages.ts";
-import { encodeUtf8, equalBytes } from "../../runtime/bytes.ts";
+import { encodeUtf8, equalBytes } from "../../../storage/util/bytes.ts";
 import { Simulation } from "../../simulated/simulation.ts";
 import { fake } from "../../runtime/testing/fake.ts";
-import { assert } from "../../runtime/testing/assert.ts";
-import { crc32c } from "../../runtime/crc32c.ts";
-import { createVersion, verifyValues } from "../../objects/object.ts";
-import { merge } from "../../objects/merge.ts";
-import { decodeObject, encodeObject } from "../../objects/codec.ts";
-import type { EncodedObject } from "../../objects/ids.ts";
+import { assert } from "../../../storage/util/testing/assert.ts";
+import { crc32c } from "../../../storage/util/crc32c.ts";
+import { createVersion, verifyValues } from "../../dynamo/object/object.ts";
+import { merge } from "../../dynamo/object/merge.ts";
+import { decodeObject, encodeObject } from "../../dynamo/object/codec.ts";
+import type { EncodedObject } from "../../dynamo/object/ids.ts";
 import { Records } from "../../replica_store/records.ts";
-import type { MergeAnswer, TreeProtocol } from "../../replica_store/tree_protocol.ts";
+import type { MergeAnswer, TreeProtocol } from "../../messages/tree_protocol.ts";
 import { REPLICA_STORE_CORE } from "../../replica_store/options.ts";
 import { Trees } from "../../replica_store/trees.ts";
-import type { Engine } from "../../../storage/engine.ts";
+import type { Engine } from "../../../storage/engine/engine.ts";
 import { openMemoryEngine } from "../../../storage/memory/engine.ts";
 import type { Side } from "../exchange.ts";
 

@@ -7,12 +7,12 @@
  */
 
 import fc from "fast-check";
-import { crc32c } from "../../runtime/crc32c.ts";
-import { type Clock, EMPTY_CLOCK } from "../../objects/version_vector.ts";
-import { clockOf } from "../../objects/testing/objects.ts";
-import { createVersion, type StoredObject, type Write } from "../../objects/object.ts";
-import { merge } from "../../objects/merge.ts";
-import type { ActorId, RequestId } from "../../objects/ids.ts";
+import { crc32c } from "../../../storage/util/crc32c.ts";
+import { type Clock, EMPTY_CLOCK } from "../../dynamo/object/version_vector.ts";
+import { clockOf } from "../../dynamo/object/testing/objects.ts";
+import { createVersion, type StoredObject, type Write } from "../../dynamo/object/object.ts";
+import { merge } from "../../dynamo/object/merge.ts";
+import type { ActorId, RequestId } from "../../dynamo/object/ids.ts";
 
 /** The functions under test. A test plants a bug by replacing one of them. */
 export interface Core {

@@ -5,25 +5,27 @@
  * @module
  */
 
-import type { TrustKeeper } from "../../node/trust_keeper.ts";
 import { testTrust } from "../../node/testing/trust.ts";
-import type { Change, Engine, EngineError } from "../../../storage/engine.ts";
+import type { Change, Engine, EngineError } from "../../../storage/engine/engine.ts";
 import { openMemoryEngine } from "../../../storage/memory/engine.ts";
-import { createRing, type Ring } from "../../ring_manager/ring.ts";
-import { encodeUtf8 } from "../../runtime/bytes.ts";
-import { crc32c } from "../../runtime/crc32c.ts";
-import type { ActorSpec, Ref } from "../../runtime/mod.ts";
-import { assert } from "../../runtime/testing/assert.ts";
+import { createRing, type Ring } from "../../dynamo/ring/ring.ts";
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
+import { crc32c } from "../../../storage/util/crc32c.ts";
+import type { ActorSpec } from "../../runtime/actor.ts";
+import { assert } from "../../../storage/util/testing/assert.ts";
 import { oneForOne, stage } from "../../runtime/testing/stage.ts";
 import { Simulation } from "../../simulated/simulation.ts";
-import { Collection, NO_ROUNDS } from "../collection_rounds.ts";
-import { createVersion } from "../../objects/object.ts";
-import { encodeObject } from "../../objects/codec.ts";
-import type { ReplicaStoreProtocol, VersionAnswer } from "../store_protocol.ts";
-import type { ReadAnswer, ReplicaRead, WriteAnswer } from "../key_requests.ts";
-import type { EncodedObject } from "../../objects/ids.ts";
+import { Collection, NO_ROUNDS } from "../../dynamo/recovery/gc_rounds.ts";
+import { createVersion } from "../../dynamo/object/object.ts";
+import { encodeObject } from "../../dynamo/object/codec.ts";
+import type { ReplicaStoreProtocol, VersionAnswer } from "../../messages/store_protocol.ts";
+import type { ReplicaRead } from "../../messages/key_requests.ts";
+import type { ReadAnswer, WriteAnswer } from "../../dynamo/quorum/answers.ts";
+import type { EncodedObject } from "../../dynamo/object/ids.ts";
 import { REPLICA_STORE_CORE, type ReplicaStoreCore } from "../options.ts";
 import { replicaStore } from "../replica_store.ts";
+import type { Ref } from "../../runtime/messages.ts";
+import type { TrustKeeper } from "../../dynamo/recovery/trust.ts";
 
 /** The id of the store's node. */
 export const NODE = "ab".repeat(16);

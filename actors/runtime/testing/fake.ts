@@ -5,9 +5,9 @@
  * @module
  */
 
-import { createLog } from "../create_log.ts";
-import type { Clock, Environment, Timer } from "../environment.ts";
-import { macrotask } from "../real/clock.ts";
+import { createLog } from "../../../storage/env/create_log.ts";
+import type { Clock, Environment, Timer } from "../../../storage/env/environment.ts";
+import { macrotask } from "../../../storage/env/real/clock.ts";
 
 /** A timer that is pending. */
 interface Due {

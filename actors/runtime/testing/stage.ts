@@ -8,7 +8,7 @@ import type { ActorContext, ActorSpec, AnyActorSpec } from "../actor.ts";
 import { type Address, AskError, type AskErrorCode, type Envelope } from "../messages.ts";
 import type { SupervisorSpec } from "../supervisor.ts";
 import { ActorSystem } from "../system.ts";
-import { assertInstanceOf, fail } from "./assert.ts";
+import { assertInstanceOf, fail } from "../../../storage/util/testing/assert.ts";
 import { type Fake, fake } from "./fake.ts";
 
 /** The messages of a {@link puppet}. */

@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { Connection, Environment } from "../../runtime/environment.ts";
+import type { Connection, Environment } from "../../../storage/env/environment.ts";
 import { hostOf } from "../network.ts";
 import { Simulation, type SimulationOptions } from "../simulation.ts";
 

@@ -47,7 +47,7 @@ const MOST_POINTS = 180;
 /**
  * Returns the samples of a range. If there are many, neighbours are joined: the result has the longest of their
  * latencies, and the averages of their other figures.
- * @returns {import("../../../actors/operator/overview.ts").Sample[]}
+ * @returns {import("../../../actors/messages/overview.ts").Sample[]}
  */
 export function thinned(samples, { fromMs, toMs }) {
   const stepMs = Math.max(1, (toMs - fromMs) / MOST_POINTS);

@@ -1,6 +1,6 @@
-import { CASES, WELL } from "../../../actors/operator/testing/facts.ts";
-import { findProblems } from "../../../actors/operator/problems.ts";
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { CASES, WELL } from "../../../actors/admin/testing/facts.ts";
+import { findProblems } from "../../../actors/admin/problems.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { thinned } from "./charts.js";
 import { upToDate } from "./keys.js";
 import { copiesInWords, movesOf } from "./ring.js";

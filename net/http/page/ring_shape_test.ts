@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { anglesOf, arcsOf, bandOf, bandPath, copiesOf, placeOf, zonesOf } from "./ring_shape.js";
 
 /** A ring with any number of members, where some partitions may have fewer owners than others. */

@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { percentDecode } from "../parameters.ts";
 import { duration, keyOf, keyPath, keyText, number, piecesOf, sentence, size, valueText } from "./words.js";
 

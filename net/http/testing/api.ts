@@ -1,11 +1,14 @@
 /** Sends requests to routes without a server, and imitates the coordinator. */
 
-import type { User } from "../../../actors/access/users.ts";
-import type { GetOutcome, PutOutcome } from "../../../actors/coordinator/coordinator_protocol.ts";
-import { decodeUtf8, encodeUtf8, toHex } from "../../../actors/runtime/bytes.ts";
+import type { User } from "../../../actors/messages/users.ts";
+import {
+  definitely,
+  type GetOutcome,
+  type PutOutcome,
+} from "../../../actors/messages/coordinator_protocol.ts";
+import { decodeUtf8, encodeUtf8, toHex } from "../../../storage/util/bytes.ts";
 import { fake } from "../../../actors/runtime/testing/fake.ts";
-import { definitely } from "../../client/errors.ts";
-import { type PutTerms, refusalOf, type Requests } from "../../port_requests.ts";
+import { type PutTerms, refusalOf, type Requests } from "../../../actors/kv/kv.ts";
 import type { Admission } from "../admission.ts";
 import { answerTo } from "../http_actor.ts";
 import { type HttpAnswer, type HttpRequest, refusal } from "../http_message.ts";

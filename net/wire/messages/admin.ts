@@ -3,11 +3,11 @@
  * fields, because the sender may rely on them.
  */
 
-import { MOST_PREFIXES, type Role, ROLES } from "../../../actors/access/users.ts";
-import { CONFLICT_POLICIES } from "../../../actors/objects/conflicts.ts";
-import type { OperatorProtocol } from "../../../actors/operator/operator_protocol.ts";
-import { isGuessable } from "../../../actors/runtime/guessable.ts";
-import { LIMITS } from "../../../actors/runtime/limits.ts";
+import { MOST_PREFIXES, type Role, ROLES } from "../../../actors/messages/users.ts";
+import { CONFLICT_POLICIES } from "../../../actors/dynamo/object/conflicts.ts";
+import type { OperatorProtocol } from "../../../actors/messages/operator_protocol.ts";
+import { isGuessable } from "../../../storage/util/guessable.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
 import type { AskKind, Body, Kind } from "../../../actors/runtime/messages.ts";
 import {
   bytes,
@@ -25,7 +25,7 @@ import {
   type Shaped,
   ShapeError,
   text,
-} from "../../../actors/runtime/shape.ts";
+} from "../../../storage/util/shape.ts";
 
 const nothing = exact({});
 const address = text(LIMITS.nameBytes, 1);

@@ -5,7 +5,7 @@
  */
 
 import type { AskErrorCode } from "../../../actors/runtime/messages.ts";
-import { decodeMsgpack, encodeMsgpack, MsgpackError } from "../../../actors/runtime/msgpack.ts";
+import { decodeMsgpack, encodeMsgpack, MsgpackError } from "../../../storage/util/msgpack.ts";
 import {
   list,
   nullable,
@@ -15,8 +15,8 @@ import {
   type Shaped,
   ShapeError,
   text,
-} from "../../../actors/runtime/shape.ts";
-import { WireError } from "../frame.ts";
+} from "../../../storage/util/shape.ts";
+import { WireError } from "../frames/frame.ts";
 import type { Message } from "./message.ts";
 
 /** Declare a message. On the wire, its body is a list of the values of `fields`, in the same order. */

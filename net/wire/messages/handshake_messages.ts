@@ -1,7 +1,13 @@
 /** The messages of the handshake, and those that keep a connection alive. Layouts: `PROTOCOL.md`, "Handshake". */
 
-import { about, type Facts, facts, type ProcessStart, processStart } from "../../../actors/gossiper/facts.ts";
-import { PROTOCOL_VERSION, type Version } from "../../../actors/runtime/protocol_version.ts";
+import {
+  about,
+  type Facts,
+  facts,
+  type ProcessStart,
+  processStart,
+} from "../../../actors/dynamo/gossip/facts.ts";
+import { PROTOCOL_VERSION, type Version } from "../../../storage/util/protocol_version.ts";
 import {
   constant,
   type LaidOut,
@@ -13,8 +19,8 @@ import {
   u16,
   u8,
   variants,
-} from "../../../actors/runtime/binary.ts";
-import { equalBytes, u32At } from "../../../actors/runtime/bytes.ts";
+} from "../../../storage/util/binary.ts";
+import { equalBytes, u32At } from "../../../storage/util/bytes.ts";
 import { type Message, message } from "./message.ts";
 
 /** `DNMO`: the first bytes of a hello. */

@@ -9,7 +9,7 @@ import {
   getSuccess,
   putBody,
   putSuccess,
-} from "../../../actors/coordinator/coordinator_protocol.ts";
+} from "../../../actors/messages/coordinator_protocol.ts";
 import { message } from "./message.ts";
 
 export const GET = message(16, "get", getBody);

@@ -1,8 +1,8 @@
 /** Defines what a message on the wire is: a number that never changes, and functions that write and read its body. */
 
-import type { Layout } from "../../../actors/runtime/binary.ts";
-import { type Frame, WireError } from "../frame.ts";
-import type { FrameWriter } from "../frame_writer.ts";
+import type { Layout } from "../../../storage/util/binary.ts";
+import { type Frame, WireError } from "../frames/frame.ts";
+import type { FrameWriter } from "../frames/frame_writer.ts";
 
 /** One kind of message. */
 export interface Message<T> {

@@ -3,14 +3,9 @@
  * file, so that the client can import `key_messages.ts` without loading code of the replica store.
  */
 
-import {
-  keep,
-  readAnswer,
-  replicaRead,
-  replicaWrite,
-  writeAnswer,
-} from "../../../actors/replica_store/key_requests.ts";
-import { array, u64 } from "../../../actors/runtime/binary.ts";
+import { keep, replicaRead, replicaWrite } from "../../../actors/messages/key_requests.ts";
+import { readAnswer, writeAnswer } from "../../../actors/dynamo/quorum/answers.ts";
+import { array, u64 } from "../../../storage/util/binary.ts";
 import { message } from "./message.ts";
 
 export const READ = message(32, "read", replicaRead);

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
-import type { CleanerOptions } from "../../cleaner.ts";
-import { type Engine, EngineError } from "../../engine.ts";
+import { assert, assertEquals } from "../../util/testing/assert.ts";
+import type { CleanerOptions } from "../../journal/cleaner.ts";
+import { type Engine, EngineError } from "../../engine/engine.ts";
 import { openJournal } from "../../journal/journal.ts";
 import { type SimulatedWorld, simulatedWorld } from "../../testing/worlds.ts";
 import { decodeRecord, type isChange, type PlacedChange } from "../change_codec.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Disk } from "../../../actors/runtime/environment.ts";
+import type { Disk } from "../../env/environment.ts";
 import { simulatedWorld } from "../../testing/worlds.ts";
 import type { SimulatedWorld } from "../../testing/worlds.ts";
 import { type Cursor, REMOVED } from "../cursor.ts";

@@ -3,10 +3,10 @@
  * same run, and prints the ratios.
  */
 
-import { defaulted, parseFlags, toggled } from "../../../cli/flags.ts";
-import * as kind from "../../../cli/kinds.ts";
-import { paint, table } from "../../../cli/paint.ts";
-import type { RealTerminal } from "../../../cli/terminal.ts";
+import { defaulted, parseFlags, toggled } from "../../../cli/common/flags.ts";
+import * as kind from "../../../cli/common/kinds.ts";
+import { paint, table } from "../../../cli/common/paint.ts";
+import type { RealTerminal } from "../../../cli/common/terminal.ts";
 import { type SubjectName, SUBJECTS } from "./subjects.ts";
 import type { StorageFigures, StoragePlan } from "./worker.ts";
 

@@ -4,8 +4,8 @@
  */
 
 import { DatabaseSync } from "node:sqlite";
-import { realEnvironment } from "../../../actors/runtime/real/mod.ts";
-import type { Engine, Entry } from "../../../storage/engine.ts";
+import { realEnvironment } from "../../../net/sockets/real_environment.ts";
+import type { Engine, Entry } from "../../../storage/engine/engine.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { counted } from "../../../storage/testing/counted.ts";
 

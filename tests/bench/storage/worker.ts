@@ -1,6 +1,6 @@
 /** Measures one store in a process of its own, so that the garbage of one store does not slow down the next. */
 
-import { RealTerminal } from "../../../cli/terminal.ts";
+import { RealTerminal } from "../../../cli/common/terminal.ts";
 import { openSubject, type Pair, type Subject, type SubjectName } from "./subjects.ts";
 
 /** The measurement to make. */

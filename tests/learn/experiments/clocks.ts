@@ -1,5 +1,5 @@
-import { defaulted } from "../../../cli/flags.ts";
-import { integer } from "../../../cli/kinds.ts";
+import { defaulted } from "../../../cli/common/flags.ts";
+import { integer } from "../../../cli/common/kinds.ts";
 import { experiment } from "../experiment.ts";
 import { compare } from "../lab.ts";
 import { LATEST_TIME, NO_REPAIR } from "../mechanisms.ts";
@@ -15,8 +15,8 @@ export const clocks = experiment({
   see: "The clock of node2 is slow, and the naive store drops the new address.",
   flags: { slow: defaulted(integer(0, 86_400), 600, "How many seconds the clock of node2 is behind") },
   files: [
-    ["actors/objects/version_vector.ts", "version vectors: who has seen what"],
-    ["actors/objects/merge.ts", "which versions a merge keeps"],
+    ["actors/dynamo/object/version_vector.ts", "version vectors: who has seen what"],
+    ["actors/dynamo/object/merge.ts", "which versions a merge keeps"],
   ],
   exercise:
     "Try --slow 1 and --slow 2. Bob writes one second after Ann. How exact must the clocks be for a " +

@@ -12,8 +12,8 @@ export const conflict = experiment({
   see: "If the latest time wins, one of the two changes is lost. With siblings, both are there.",
   flags: {},
   files: [
-    ["actors/objects/object.ts", "which versions a write replaces"],
-    ["actors/objects/merge.ts", "which versions are left when two replicas compare their copies"],
+    ["actors/dynamo/object/object.ts", "which versions a write replaces"],
+    ["actors/dynamo/object/merge.ts", "which versions are left when two replicas compare their copies"],
   ],
   exercise:
     "The last step merges the siblings by hand. In a program, client.update does it. If Ann had taken " +

@@ -1,5 +1,5 @@
-import { COLLECTOR_CORE } from "../../../actors/repair/collection_core.ts";
-import type { NodeCores } from "../../../net/node.ts";
+import { COLLECTOR_CORE } from "../../../actors/messages/collection_core.ts";
+import type { NodeCores } from "../../../net/server/node.ts";
 import { experiment } from "../experiment.ts";
 import { compare } from "../lab.ts";
 
@@ -25,7 +25,7 @@ export const deletes = experiment({
   see: "The store that forgets too early gets the deleted cart back.",
   flags: {},
   files: [
-    ["actors/repair/collection_core.ts", "when a tombstone may be removed"],
+    ["actors/messages/collection_core.ts", "when a tombstone may be removed"],
     ["actors/repair/collector.ts", "how the members agree on it"],
   ],
   exercise:

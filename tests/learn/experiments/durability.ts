@@ -1,7 +1,7 @@
 import { NODE_MEMORY_CORE } from "../../../actors/node/stores.ts";
-import { defaulted } from "../../../cli/flags.ts";
-import { integer } from "../../../cli/kinds.ts";
-import type { NodeCores } from "../../../net/node.ts";
+import { defaulted } from "../../../cli/common/flags.ts";
+import { integer } from "../../../cli/common/kinds.ts";
+import type { NodeCores } from "../../../net/server/node.ts";
 import { experiment } from "../experiment.ts";
 import { compare } from "../lab.ts";
 

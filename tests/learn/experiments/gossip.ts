@@ -1,7 +1,7 @@
-import { Membership } from "../../../actors/gossiper/membership.ts";
-import type { Gossip } from "../../../actors/gossiper/rumour.ts";
-import { defaulted } from "../../../cli/flags.ts";
-import { integer } from "../../../cli/kinds.ts";
+import { Membership } from "../../../actors/dynamo/gossip/membership.ts";
+import type { Gossip } from "../../../actors/dynamo/gossip/rumour.ts";
+import { defaulted } from "../../../cli/common/flags.ts";
+import { integer } from "../../../cli/common/kinds.ts";
 import { GossipCluster } from "../../sim/scale/scale_cluster.ts";
 import { type Column, experiment, type Step } from "../experiment.ts";
 
@@ -82,8 +82,8 @@ export const gossip = experiment({
     "have not noticed after half a minute.",
   flags: { nodes: defaulted(integer(10, 100), 60, "How many nodes there are") },
   files: [
-    ["actors/gossiper/membership.ts", "what a node believes about the others"],
-    ["actors/gossiper/failure_detector.ts", "how long a node may be silent"],
+    ["actors/dynamo/gossip/membership.ts", "what a node believes about the others"],
+    ["actors/dynamo/gossip/failure_detector.ts", "how long a node may be silent"],
   ],
   exercise:
     "Try --nodes 10 and --nodes 100. How does the time until all nodes know it grow, and how do the " +

@@ -1,5 +1,5 @@
-import { defaulted } from "../../../cli/flags.ts";
-import { integer } from "../../../cli/kinds.ts";
+import { defaulted } from "../../../cli/common/flags.ts";
+import { integer } from "../../../cli/common/kinds.ts";
 import { experiment } from "../experiment.ts";
 import { compare } from "../lab.ts";
 
@@ -16,9 +16,9 @@ export const handoff = experiment({
     "owners.",
   flags: { down: defaulted(integer(0, 3), 2, "How many of the three owners are down") },
   files: [
-    ["actors/coordinator/place.ts", "which node stands in for an owner"],
-    ["actors/coordinator/write_quorum.ts", "whether stand-ins count"],
-    ["actors/handoff/handoff.ts", "when hints are delivered, and when they may be deleted"],
+    ["actors/dynamo/ring/preference_list.ts", "which node stands in for an owner"],
+    ["actors/dynamo/quorum/write_quorum.ts", "whether stand-ins count"],
+    ["actors/repair/handoff.ts", "when hints are delivered, and when they may be deleted"],
   ],
   exercise: "Try --down 3. All three owners are down, and Bob still reads the write. From which nodes?",
   play: ({ down }, seed) =>

@@ -1,11 +1,11 @@
-import { claim } from "../../../actors/ring_manager/claim.ts";
-import { type Member, partitionOf } from "../../../actors/ring_manager/ring.ts";
-import { encodeUtf8 } from "../../../actors/runtime/bytes.ts";
-import { murmur3 } from "../../../actors/runtime/murmur3.ts";
+import { claim } from "../../../actors/dynamo/ring/claim.ts";
+import { type Member, partitionOf } from "../../../actors/dynamo/ring/ring.ts";
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
+import { murmur3 } from "../../../storage/util/murmur3.ts";
 import { SimulatedRandom } from "../../../actors/simulated/random.ts";
-import { defaulted } from "../../../cli/flags.ts";
-import { integer } from "../../../cli/kinds.ts";
-import { counted } from "../../../cli/paint.ts";
+import { defaulted } from "../../../cli/common/flags.ts";
+import { integer } from "../../../cli/common/kinds.ts";
+import { counted } from "../../../cli/common/paint.ts";
 import { type Column, experiment, type Step } from "../experiment.ts";
 import { memberOf, percent } from "../members.ts";
 
@@ -105,8 +105,8 @@ export const partition = experiment({
     partitions: defaulted(integer(64, 4_096), 256, "How many partitions there are, in the third column"),
   },
   files: [
-    ["actors/ring_manager/ring.ts", "the partition of a key"],
-    ["actors/ring_manager/claim.ts", "the owners of each partition"],
+    ["actors/dynamo/ring/ring.ts", "the partition of a key"],
+    ["actors/dynamo/ring/claim.ts", "the owners of each partition"],
   ],
   exercise:
     "Try --tokens 100: the load becomes fair, too. But when a node joins now, the old nodes give away " +

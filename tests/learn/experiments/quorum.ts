@@ -1,5 +1,5 @@
-import { defaulted } from "../../../cli/flags.ts";
-import { integer } from "../../../cli/kinds.ts";
+import { defaulted } from "../../../cli/common/flags.ts";
+import { integer } from "../../../cli/common/kinds.ts";
 import { experiment } from "../experiment.ts";
 import { compare } from "../lab.ts";
 import { NO_REPAIR } from "../mechanisms.ts";
@@ -18,8 +18,8 @@ export const quorum = experiment({
     w: defaulted(integer(1, 3), 2, "How many replicas must store a write, in the right column"),
   },
   files: [
-    ["actors/coordinator/read_quorum.ts", "when a read has enough answers, and what they mean together"],
-    ["actors/coordinator/write_quorum.ts", "when a write is stored often enough"],
+    ["actors/dynamo/quorum/read_quorum.ts", "when a read has enough answers, and what they mean together"],
+    ["actors/dynamo/quorum/write_quorum.ts", "when a write is stored often enough"],
   ],
   exercise:
     "R = 3, W = 1 and R = 1, W = 3 overlap, too. What do clients notice in each case while node3 is " +

@@ -1,5 +1,5 @@
-import { defaulted } from "../../../cli/flags.ts";
-import { integer } from "../../../cli/kinds.ts";
+import { defaulted } from "../../../cli/common/flags.ts";
+import { integer } from "../../../cli/common/kinds.ts";
 import { experiment } from "../experiment.ts";
 import { compare } from "../lab.ts";
 
@@ -14,7 +14,7 @@ export const rebalance = experiment({
   see: "If the new owner answers at once, some keys seem to be gone for a moment.",
   flags: { keys: defaulted(integer(10, 1_000), 100, "How many keys there are") },
   files: [
-    ["actors/ring_manager/moves.ts", "when a partition gets its new owner"],
+    ["actors/dynamo/ring/moves.ts", "when a partition gets its new owner"],
     ["actors/repair/refiller.ts", "how the copy is made and verified"],
   ],
   exercise:

@@ -14,9 +14,9 @@ export const repair = experiment({
     "reads it, the other although nobody does.",
   flags: { without: WITHOUT },
   files: [
-    ["actors/coordinator/read_quorum.ts", "which replicas a read has to repair"],
+    ["actors/dynamo/quorum/read_quorum.ts", "which replicas a read has to repair"],
     ["actors/repair/anti_entropy.ts", "when two owners compare their copies"],
-    ["actors/repair/hash_tree.ts", "how they find the difference"],
+    ["actors/dynamo/merkle/hash_tree.ts", "how they find the difference"],
   ],
   exercise:
     "Bob reads only the cart. Try --without anti-entropy: which key stays old until somebody reads it? " +

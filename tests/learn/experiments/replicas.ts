@@ -1,8 +1,8 @@
-import { claim } from "../../../actors/ring_manager/claim.ts";
-import type { Member } from "../../../actors/ring_manager/ring.ts";
+import { claim } from "../../../actors/dynamo/ring/claim.ts";
+import type { Member } from "../../../actors/dynamo/ring/ring.ts";
 import { SimulatedRandom } from "../../../actors/simulated/random.ts";
-import { defaulted } from "../../../cli/flags.ts";
-import { integer } from "../../../cli/kinds.ts";
+import { defaulted } from "../../../cli/common/flags.ts";
+import { integer } from "../../../cli/common/kinds.ts";
 import { type Column, experiment, type Step } from "../experiment.ts";
 import { memberOf, percent } from "../members.ts";
 
@@ -70,7 +70,7 @@ export const replicas = experiment({
     "zone, and puts the copies into different zones if it can.",
   see: "If the rooms are ignored, some keys cannot be read after one power failure.",
   flags: { nodes: defaulted(integer(3, 60), 6, "How many nodes there are") },
-  files: [["actors/ring_manager/claim.ts", "the owners of each partition, with the rules and their order"]],
+  files: [["actors/dynamo/ring/claim.ts", "the owners of each partition, with the rules and their order"]],
   exercise: "Try --nodes 4. Room a has two of the four nodes. Which nodes have to store more now, and why?",
   play: ({ nodes }, seed) =>
     Promise.resolve({

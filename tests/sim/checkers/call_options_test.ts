@@ -1,6 +1,6 @@
 /** Tests of the checkers: values that expire, contexts that must be refused, and strict calls on a sloppy cluster. */
 
-import { assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { check } from "./checkers.ts";
 import { Story, verdict } from "./testing/story.ts";
 

@@ -83,7 +83,7 @@ export function check(evidence: Evidence): Violation[] {
 /**
  * Count the values that reads showed although they had been replaced, and that the checkers excuse. Such a value
  * was replaced before its own write had ended, and then a re-sent attempt created it again. denamo allows this
- * (`actors/coordinator/attempts.ts`), but only after a fault.
+ * (`actors/dynamo/quorum/attempts.ts`), but only after a fault.
  */
 export function lateRetries(evidence: Evidence): number {
   // Count the cases without describing them: a key with many siblings may have very many.

@@ -5,7 +5,7 @@
  * `checkers/siblings_test.ts`, and the final state of a cluster in `checkers/ending_checkers_test.ts`.
  */
 
-import { assertEquals, assertThrows } from "../../../actors/runtime/testing/assert.ts";
+import { assertEquals, assertThrows } from "../../../storage/util/testing/assert.ts";
 import { check } from "./checkers.ts";
 import { Story, verdict } from "./testing/story.ts";
 

@@ -1,6 +1,6 @@
 /** The report of a violation lists the calls and the faults that led to it. */
 
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Violation } from "./checkers.ts";
 import { describe, type Operation } from "./history.ts";
 import { planOf } from "../plans/plan.ts";

@@ -13,9 +13,9 @@
  * The disks are searched for the exact bytes of a record. So engines must not compress them.
  */
 
-import { decodeUtf8, encodeUtf8 } from "../../../actors/runtime/bytes.ts";
+import { decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
 import type { SimulatedDisk } from "../../../actors/simulated/disk.ts";
-import type { Change, Engine } from "../../../storage/engine.ts";
+import type { Change, Engine } from "../../../storage/engine/engine.ts";
 import { withChanges } from "../../../storage/testing/with_changes.ts";
 import type { Violation } from "./checkers.ts";
 import { describe, type Operation } from "./history.ts";

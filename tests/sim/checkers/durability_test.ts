@@ -1,9 +1,9 @@
 /** The checker that compares acknowledged writes with the contents of the simulated disks. */
 
-import { encodeUtf8 } from "../../../actors/runtime/bytes.ts";
-import { assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
+import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { Simulation } from "../../../actors/simulated/simulation.ts";
-import type { Engine } from "../../../storage/engine.ts";
+import type { Engine } from "../../../storage/engine/engine.ts";
 import { Durability } from "./durability.ts";
 import { History } from "./history.ts";
 

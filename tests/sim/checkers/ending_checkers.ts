@@ -113,7 +113,7 @@ export function replicasHoldWhatIsRead({ ending, keys }: Case): Violation[] {
  *
  * Assumes that membership changes are over, and that gossip and the failure detectors had enough time. This checker
  * cannot see whether every partition also has its owners while the ring changes. `plan_test.ts` and
- * `commit_test.ts` test that, and in a history it shows when a write does not find W replicas.
+ * `paxos_test.ts` test that, and in a history it shows when a write does not find W replicas.
  */
 export function ringIsAgreed({ ending: { nodes }, members, replicas }: Case): Violation[] {
   const violations: Violation[] = [];

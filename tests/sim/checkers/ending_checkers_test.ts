@@ -2,7 +2,7 @@
  * Tests of the checkers of the final state. Each test takes the answers of a healthy cluster and changes one thing.
  */
 
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { check } from "./checkers.ts";
 import type { Evidence } from "./evidence.ts";
 import { type Cast, Story } from "./testing/story.ts";

@@ -1,6 +1,6 @@
 /** Values that expire during a history: how exact their expiry is, and how long it takes until they are deleted. */
 
-import { encodeUtf8 } from "../../../actors/runtime/bytes.ts";
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import type { FaultKind } from "../../../actors/simulated/faults.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { Cluster } from "../../../net/cluster/cluster.ts";

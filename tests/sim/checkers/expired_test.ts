@@ -1,6 +1,6 @@
 /** `untilExpired`, which waits until the replicas have deleted the expired values of a history. */
 
-import { assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { Cluster } from "../../../net/cluster/cluster.ts";
 import { untilExpired } from "./expired.ts";

@@ -1,6 +1,6 @@
 /** Tests of the checkers: counters, items under a key, and strings whose time to live changes. */
 
-import { assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { amountOf, amountsIn } from "../plans/key_types.ts";
 import { type Story, verdict } from "./testing/story.ts";
 

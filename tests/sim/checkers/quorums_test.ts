@@ -1,6 +1,6 @@
 /** Tests of the checker `quorumsAreFound`: which failed calls it reports. */
 
-import { assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Operation } from "./history.ts";
 import { caseOf } from "./case.ts";
 import { quorumsAreFound } from "./client_checkers.ts";

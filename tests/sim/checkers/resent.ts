@@ -3,8 +3,8 @@
  * The checkers make one allowance for such a write ({@link Operation.isTwice}).
  */
 
-import { decodeUtf8 } from "../../../actors/runtime/bytes.ts";
-import type { Write } from "../../../actors/objects/object.ts";
+import { decodeUtf8 } from "../../../storage/util/bytes.ts";
+import type { Write } from "../../../actors/dynamo/object/object.ts";
 import type { Operation } from "./history.ts";
 
 /** The attempts of one write that have created a version. */

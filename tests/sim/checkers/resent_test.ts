@@ -1,7 +1,7 @@
 /** Tests of how the simulator finds the writes that took effect twice. */
 
-import { encodeUtf8 } from "../../../actors/runtime/bytes.ts";
-import { assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
+import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { Resent } from "./resent.ts";
 
 Deno.test("a write counts as made twice only if it was re-sent, and its newest attempt came before the answer", () => {

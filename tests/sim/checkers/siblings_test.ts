@@ -3,7 +3,7 @@
  * which stay deleted.
  */
 
-import { assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { lateRetries } from "./checkers.ts";
 import { Story, type Told, verdict } from "./testing/story.ts";
 

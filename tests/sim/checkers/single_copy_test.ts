@@ -4,7 +4,7 @@
  */
 
 import * as fc from "fast-check";
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { check, lateRetries } from "./checkers.ts";
 import { type Apply, applyWrite, play, type ScriptedCall, type Temper } from "./testing/single_copy.ts";
 

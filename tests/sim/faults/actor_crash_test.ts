@@ -1,8 +1,8 @@
 /** Actors of a node crash while clients work. The cluster must keep serving, and `status` must count the restarts. */
 
 import { INTENSITY } from "../../../actors/node/tree.ts";
-import type { NodeCores } from "../../../net/node.ts";
-import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testing/assert.ts";
+import type { NodeCores } from "../../../net/server/node.ts";
+import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { check } from "../checkers/checkers.ts";
 import { History } from "../checkers/history.ts";
 import { planOf } from "../plans/plan.ts";

@@ -3,9 +3,9 @@
  * during a vote, and while a disk is full.
  */
 
-import { onPrepare } from "../../../actors/ring_manager/commit.ts";
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
-import type { Candidate } from "../../../actors/operator/operator_protocol.ts";
+import { onPrepare } from "../../../actors/dynamo/ring/paxos.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import type { Candidate } from "../../../actors/messages/operator_protocol.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { machine, onStage, type Stage, startOutsider } from "../stage.ts";
 

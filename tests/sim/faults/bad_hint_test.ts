@@ -1,11 +1,11 @@
 /** A hint on disk has a correct checksum, but its content is not valid. */
 
-import { decodeHint, encodeHint, type HintRecord } from "../../../actors/handoff/hint_record.ts";
+import { decodeHint, encodeHint, type HintRecord } from "../../../actors/replica_store/hint_record.ts";
 import { NODE_MEMORY_CORE } from "../../../actors/node/stores.ts";
-import { partitionOf } from "../../../actors/ring_manager/ring.ts";
-import { encodeUtf8 } from "../../../actors/runtime/bytes.ts";
-import { assertEquals } from "../../../actors/runtime/testing/assert.ts";
-import type { Engine } from "../../../storage/engine.ts";
+import { partitionOf } from "../../../actors/dynamo/ring/ring.ts";
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
+import { assertEquals } from "../../../storage/util/testing/assert.ts";
+import type { Engine } from "../../../storage/engine/engine.ts";
 import { onStage, others, replicasOf, statusOf } from "../stage.ts";
 
 const KEY = encodeUtf8("k");

@@ -1,9 +1,9 @@
 /** The space of deleted and expired values comes back, and a node with a full disk recovers by itself. */
 
 import { compactDirectory } from "../../../actors/node/offline/inspect.ts";
-import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { type EngineName, ENGINES } from "../../../storage/engines.ts";
+import { type EngineName, ENGINES } from "../../../storage/engine/engines.ts";
 import { failureOf, machine, onStage, type Stage, statusOf } from "../stage.ts";
 
 const MIB = 1024 * 1024;

@@ -1,11 +1,11 @@
 /** Damaged files and read errors on the disk of a running node. */
 
-import { encodeUtf8 } from "../../../actors/runtime/bytes.ts";
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { NODE_MEMORY_CORE } from "../../../actors/node/stores.ts";
 import type { NodeMemoryCore } from "../../../actors/node/stores.ts";
-import { ENGINES, storeDirectory } from "../../../storage/engines.ts";
+import { ENGINES, storeDirectory } from "../../../storage/engine/engines.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { machine, onStage, type Stage } from "../stage.ts";
 

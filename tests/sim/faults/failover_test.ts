@@ -1,6 +1,6 @@
-import { encodeUtf8 } from "../../../actors/runtime/bytes.ts";
-import type { Ring } from "../../../actors/ring_manager/ring.ts";
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
+import type { Ring } from "../../../actors/dynamo/ring/ring.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { Cluster } from "../../../net/cluster/cluster.ts";
 import { failureOf, machine, onStage, others, replicasOf, type Stage } from "../stage.ts";

@@ -2,15 +2,15 @@
  * FAULTS 60: links that fail and recover again and again must not flood the cluster with gossip.
  *
  * Each test runs a whole cluster under load for a minute. Tests of the gossip alone are in
- * `actors/gossiper/membership_test.ts`.
+ * `actors/dynamo/gossip/membership_test.ts`.
  */
 
-import { type Heard, Membership } from "../../../actors/gossiper/membership.ts";
-import type { Gossip } from "../../../actors/gossiper/rumour.ts";
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { type Heard, Membership } from "../../../actors/dynamo/gossip/membership.ts";
+import type { Gossip } from "../../../actors/dynamo/gossip/rumour.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { SimulatedNetwork } from "../../../actors/simulated/network.ts";
 import type { Client } from "../../../net/client/client.ts";
-import type { NodeCores } from "../../../net/node.ts";
+import type { NodeCores } from "../../../net/server/node.ts";
 import { machine, onStage, others } from "../stage.ts";
 
 const NODES = 5;

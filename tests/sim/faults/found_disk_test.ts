@@ -1,6 +1,6 @@
 /** Bugs that the simulator found with disk faults. Each test is the shortest scenario that shows one of them. */
 
-import { assert, assertEquals, assertRejects } from "../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { answerOf, machine, onStage, type Stage, startAlone, statusOf } from "../stage.ts";
 
 const STORE = "data/memory/0000000001.log";

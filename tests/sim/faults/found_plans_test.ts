@@ -1,9 +1,9 @@
 /** Bugs that the simulator found. Each plan is the smallest one that still showed the bug. */
 
-import { assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { SeenMessage } from "../../../actors/simulated/wires.ts";
 import { NODE_MEMORY_CORE } from "../../../actors/node/stores.ts";
-import { type Change, EngineError } from "../../../storage/engine.ts";
+import { type Change, EngineError } from "../../../storage/engine/engine.ts";
 import { explainRun } from "../checkers/conviction.ts";
 import { type Plan, type PlannedCall, planOf } from "../plans/plan.ts";
 import { simulate } from "../scenario.ts";

@@ -1,10 +1,10 @@
 /** Bugs that random histories have found. Each test is the smallest scenario that shows one of them. */
 
-import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { DiskSnapshot } from "../../../actors/simulated/disk.ts";
-import { LIMITS } from "../../../actors/runtime/limits.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
 import { Client } from "../../../net/client/client.ts";
-import { Node } from "../../../net/node.ts";
+import { Node } from "../../../net/server/node.ts";
 import { withOneDown } from "../checkers/one_down.ts";
 import { planOf } from "../plans/plan.ts";
 import { failureOf, machine, onStage, others, replicasOf } from "../stage.ts";

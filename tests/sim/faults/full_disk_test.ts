@@ -1,8 +1,8 @@
 /** Nodes with full disks: what they can still do, and why they need reserved disk space. */
 
-import { assert, assertEquals, assertMatch, assertRejects } from "../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { compactDirectory } from "../../../actors/node/offline/inspect.ts";
-import { type EngineName, ENGINES } from "../../../storage/engines.ts";
+import { type EngineName, ENGINES } from "../../../storage/engine/engines.ts";
 import { failureOf, machine, onStage, type Stage } from "../stage.ts";
 
 const KIB = 1024;

@@ -3,10 +3,10 @@
  * uses the other nodes.
  */
 
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { Client as AnyClient } from "../../../net/client/client.ts";
-import { Node } from "../../../net/node.ts";
+import { Node } from "../../../net/server/node.ts";
 import { failureOf, machine, onStage, others, type Stage } from "../stage.ts";
 
 /** The results of an application's calls. */

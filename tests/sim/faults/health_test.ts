@@ -1,10 +1,10 @@
 /** The problems that a node reports in its status, during failures and after recovery. */
 
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
-import type { Verdict } from "../../../actors/operator/verdict.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import type { Verdict } from "../../../actors/messages/verdict.ts";
 import { Client } from "../../../net/client/client.ts";
 import { metricsText, nodeMetrics } from "../../../net/http/metrics.ts";
-import { Node } from "../../../net/node.ts";
+import { Node } from "../../../net/server/node.ts";
 import { failureOf, machine, onStage, type Stage } from "../stage.ts";
 
 async function verdictOf({ cluster }: Stage, index: number): Promise<Verdict> {

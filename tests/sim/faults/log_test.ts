@@ -1,9 +1,9 @@
 /** How many lines nodes log while a problem lasts. */
 
-import { LOOK_MS } from "../../../actors/operator/health.ts";
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { LOOK_MS } from "../../../actors/admin/health.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { Simulation } from "../../../actors/simulated/simulation.ts";
-import { Node } from "../../../net/node.ts";
+import { Node } from "../../../net/server/node.ts";
 
 const HOUR_MS = 3_600_000;
 /** The most lines that one node may log in the hour of the first test. */

@@ -1,14 +1,14 @@
 /** Overload: clients ask for more work than the nodes can do (FAULTS 63). */
 
-import { encodeUtf8 } from "../../../actors/runtime/bytes.ts";
-import { LIMITS } from "../../../actors/runtime/limits.ts";
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Simulation } from "../../../actors/simulated/simulation.ts";
 import { CLIENT_CORE, type ClientCore } from "../../../net/client/client_core.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { ClusterOptions } from "../../../net/cluster/cluster.ts";
-import type { NodeCores } from "../../../net/node.ts";
-import { ListeningEnd } from "../../../net/wire/sent_at.ts";
+import type { NodeCores } from "../../../net/server/node.ts";
+import { ListeningEnd } from "../../../net/wire/frames/sent_at.ts";
 import { Window } from "../../../net/wire/window.ts";
 import { machine, onStage, type Stage } from "../stage.ts";
 

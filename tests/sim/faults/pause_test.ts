@@ -1,9 +1,9 @@
 /** Paused nodes and slow connections: other nodes must not believe that a member has died (FAULTS 64). */
 
-import { Membership, type Round } from "../../../actors/gossiper/membership.ts";
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { Membership, type Round } from "../../../actors/dynamo/gossip/membership.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import type { NodeCores } from "../../../net/node.ts";
+import type { NodeCores } from "../../../net/server/node.ts";
 import { machine, onStage, type Stage } from "../stage.ts";
 
 /** The events of a test. */

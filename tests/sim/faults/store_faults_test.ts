@@ -1,9 +1,9 @@
 /** Stores that lose data, are full or fail to sync. Clients must still find every acknowledged write. */
 
-import { encodeUtf8 } from "../../../actors/runtime/bytes.ts";
-import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testing/assert.ts";
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
+import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import type { NodeCores } from "../../../net/node.ts";
+import type { NodeCores } from "../../../net/server/node.ts";
 import { failureOf, machine, onStage, type Stage } from "../stage.ts";
 
 async function stateOf({ cluster }: Stage, index: number): Promise<string> {

@@ -1,16 +1,16 @@
 /** Wrong clocks, and processes that were suspended: FAULTS 33 to 35. */
 
-import { decodeSeen } from "../../../actors/objects/context.ts";
-import { createVersion } from "../../../actors/objects/object.ts";
+import { decodeSeen } from "../../../actors/dynamo/object/context.ts";
+import { createVersion } from "../../../actors/dynamo/object/object.ts";
 import { Partitions } from "../../../actors/replica_store/partitions.ts";
-import { encodeUtf8 } from "../../../actors/runtime/bytes.ts";
-import type { Environment } from "../../../actors/runtime/environment.ts";
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
+import type { Environment } from "../../../storage/env/environment.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { Simulation } from "../../../actors/simulated/simulation.ts";
 import { Client } from "../../../net/client/client.ts";
-import { Node, type NodeCores, type NodeOptions } from "../../../net/node.ts";
-import { Frame } from "../../../net/wire/frame.ts";
-import { ListeningEnd } from "../../../net/wire/sent_at.ts";
+import { Node, type NodeCores, type NodeOptions } from "../../../net/server/node.ts";
+import { Frame } from "../../../net/wire/frames/frame.ts";
+import { ListeningEnd } from "../../../net/wire/frames/sent_at.ts";
 import { failureOf, machine, onStage, others, type Stage } from "../stage.ts";
 
 const DECADE_MS = 10 * 365 * 24 * 3_600_000;

@@ -1,6 +1,6 @@
 /** Tests of the kinds of histories that the simulator makes. */
 
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { KIND_NAMES } from "./kinds.ts";
 import { isFair, planOf } from "./plan.ts";
 import { readPlan, writePlan } from "./plan_file.ts";

@@ -6,7 +6,7 @@
 
 import { type Fault, type FaultKind, FAULTS, losersOf } from "../../../actors/simulated/faults.ts";
 import { SimulatedRandom } from "../../../actors/simulated/random.ts";
-import { DEFAULT_ENGINE, type EngineName } from "../../../storage/engines.ts";
+import { DEFAULT_ENGINE, type EngineName } from "../../../storage/engine/engines.ts";
 import { drawWorkload, FOR_MS, FOUNDING_MS, withGraves } from "./draw_calls.ts";
 import { drawTroubles, FEWEST_TO_LOSE } from "./draw_faults.ts";
 import type { KeyType } from "./key_types.ts";

@@ -13,10 +13,10 @@ import {
   type Shape,
   shape,
   ShapeError,
-} from "../../../actors/runtime/shape.ts";
+} from "../../../storage/util/shape.ts";
 import { type Fault, faultShape } from "../../../actors/simulated/faults.ts";
-import { ENGINES } from "../../../storage/engines.ts";
-import { counted } from "../../../cli/paint.ts";
+import { ENGINES } from "../../../storage/engine/engines.ts";
+import { counted } from "../../../cli/common/paint.ts";
 import { KEY_TYPES } from "./key_types.ts";
 import { KIND_NAMES } from "./kinds.ts";
 import { callsOf, type Plan } from "./plan.ts";

@@ -1,6 +1,6 @@
 /** Tests of reading, writing and describing plans. */
 
-import { assertEquals, assertMatch, assertThrows } from "../../../actors/runtime/testing/assert.ts";
+import { assertEquals, assertMatch, assertThrows } from "../../../storage/util/testing/assert.ts";
 import { planOf } from "./plan.ts";
 import { describePlan, readPlan, writePlan } from "./plan_file.ts";
 

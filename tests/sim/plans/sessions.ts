@@ -6,7 +6,7 @@
 
 import type { Fault } from "../../../actors/simulated/faults.ts";
 import type { SimulatedRandom } from "../../../actors/simulated/random.ts";
-import { LIMITS } from "../../../actors/runtime/limits.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
 import type { KeyType } from "./key_types.ts";
 import type { Plan, PlannedCall } from "./plan.ts";
 

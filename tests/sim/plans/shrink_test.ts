@@ -1,8 +1,8 @@
 /** Shrinking of plans that fail: mostly with invented failures, and once with a real one. */
 
 import fc from "fast-check";
-import { WriteQuorum } from "../../../actors/coordinator/write_quorum.ts";
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { WriteQuorum } from "../../../actors/dynamo/quorum/write_quorum.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { FAULTS } from "../../../actors/simulated/faults.ts";
 import { callsOf, isFair, type Plan, planOf } from "./plan.ts";
 import { shrink } from "./shrink.ts";

@@ -1,6 +1,6 @@
 /** The steps by which `shrink.ts` makes a plan smaller: leave out parts of it, or simplify the rest. */
 
-import { counted } from "../../../cli/paint.ts";
+import { counted } from "../../../cli/common/paint.ts";
 import type { Fault } from "../../../actors/simulated/faults.ts";
 import { callsOf, type Plan, type PlannedCall } from "./plan.ts";
 

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { COLLECTOR_CORE } from "../../../actors/repair/collection_core.ts";
-import type { NodeCores } from "../../../net/node.ts";
+import { COLLECTOR_CORE } from "../../../actors/messages/collection_core.ts";
+import type { NodeCores } from "../../../net/server/node.ts";
 import type { Bug, Plant } from "./bug.ts";
 import {
   awayThroughCollection,

@@ -5,7 +5,7 @@
  */
 
 import { NODE_MEMORY_CORE } from "../../../actors/node/stores.ts";
-import type { NodeCores } from "../../../net/node.ts";
+import type { NodeCores } from "../../../net/server/node.ts";
 import type { Bug, Plant } from "./bug.ts";
 import { halfAway, hintsAtRisk } from "./timetable.ts";
 

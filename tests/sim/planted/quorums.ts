@@ -4,14 +4,14 @@
  * @module
  */
 
-import { partitionOf, preferenceList } from "../../../actors/ring_manager/ring.ts";
-import { type QuorumOptions, ReadQuorum } from "../../../actors/coordinator/read_quorum.ts";
-import { expiry, WriteQuorum } from "../../../actors/coordinator/write_quorum.ts";
-import type { StoredObject } from "../../../actors/objects/object.ts";
-import { decodeObject } from "../../../actors/objects/codec.ts";
-import type { ReadAnswer, WriteAnswer } from "../../../actors/replica_store/key_requests.ts";
-import type { NodeId } from "../../../actors/objects/ids.ts";
-import { toHex } from "../../../actors/runtime/bytes.ts";
+import { partitionOf, preferenceList } from "../../../actors/dynamo/ring/ring.ts";
+import { type QuorumOptions, ReadQuorum } from "../../../actors/dynamo/quorum/read_quorum.ts";
+import { expiry, WriteQuorum } from "../../../actors/dynamo/quorum/write_quorum.ts";
+import type { StoredObject } from "../../../actors/dynamo/object/object.ts";
+import { decodeObject } from "../../../actors/dynamo/object/codec.ts";
+import type { ReadAnswer, WriteAnswer } from "../../../actors/dynamo/quorum/answers.ts";
+import type { NodeId } from "../../../actors/dynamo/object/ids.ts";
+import { toHex } from "../../../storage/util/bytes.ts";
 import type { CoordinatorCore } from "../../../actors/coordinator/coordinator_core.ts";
 import {
   ALL_WRITE,

@@ -10,12 +10,12 @@ import {
   isSameCluster,
   onAccept,
   onPrepare,
-} from "../../../actors/ring_manager/commit.ts";
-import { sourcesOf } from "../../../actors/ring_manager/moves.ts";
-import { Membership } from "../../../actors/gossiper/membership.ts";
-import type { Gossip } from "../../../actors/gossiper/rumour.ts";
-import type { NodeId } from "../../../actors/objects/ids.ts";
-import { mayDrop } from "../../../actors/replica_store/ownership.ts";
+} from "../../../actors/dynamo/ring/paxos.ts";
+import { sourcesOf } from "../../../actors/dynamo/ring/moves.ts";
+import { Membership } from "../../../actors/dynamo/gossip/membership.ts";
+import type { Gossip } from "../../../actors/dynamo/gossip/rumour.ts";
+import type { NodeId } from "../../../actors/dynamo/object/ids.ts";
+import { mayDrop } from "../../../actors/dynamo/ring/ownership.ts";
 import { type Bug, ONE_OF_TWO, SHORT_MS } from "./bug.ts";
 import { changing, founded } from "./timetable.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type Engine, EngineError, type EngineErrorCode } from "../../../storage/engine.ts";
+import { type Engine, EngineError, type EngineErrorCode } from "../../../storage/engine/engine.ts";
 import {
   decodeRecordHeader,
   putRecordHeader,
@@ -14,9 +14,9 @@ import {
 } from "../../../storage/journal/format.ts";
 import { listSegments, readHeader, segmentPath } from "../../../storage/journal/segments.ts";
 import { withChanges } from "../../../storage/testing/with_changes.ts";
-import { preferenceList } from "../../../actors/ring_manager/ring.ts";
-import { crc32c } from "../../../actors/runtime/crc32c.ts";
-import type { DiskFile } from "../../../actors/runtime/environment.ts";
+import { preferenceList } from "../../../actors/dynamo/ring/ring.ts";
+import { crc32c } from "../../../storage/util/crc32c.ts";
+import type { DiskFile } from "../../../storage/env/environment.ts";
 import { NODE_MEMORY_CORE, type NodeMemoryCore } from "../../../actors/node/stores.ts";
 import { ALL_WRITE, type Bug, ONE_OF_TWO, type Plant, SHORT_MS, TWO_OF_THREE } from "./bug.ts";
 import { rotten, wipedAlone, wipedBesideStale } from "./timetable.ts";

@@ -5,8 +5,8 @@
  */
 
 import { ANTI_ENTROPY_CORE } from "../../../actors/repair/anti_entropy.ts";
-import { HashTree } from "../../../actors/repair/hash_tree.ts";
-import type { ObjectHash } from "../../../actors/objects/hash.ts";
+import { HashTree } from "../../../actors/dynamo/merkle/hash_tree.ts";
+import type { ObjectHash } from "../../../actors/dynamo/object/hash.ts";
 import { REPLICA_STORE_CORE } from "../../../actors/replica_store/options.ts";
 import type { ExchangeOptions, Outcome, Side } from "../../../actors/repair/exchange.ts";
 import { APART, type Bug, ONE_OF_TWO } from "./bug.ts";

@@ -4,21 +4,21 @@
  * @module
  */
 
-import { ReadQuorum } from "../../../actors/coordinator/read_quorum.ts";
-import { LISTING_CORE, type ListingCore } from "../../../actors/listing/listing_core.ts";
-import { encodeContext } from "../../../actors/objects/context.ts";
-import { withoutHistory } from "../../../actors/objects/history.ts";
+import { ReadQuorum } from "../../../actors/dynamo/quorum/read_quorum.ts";
+import { LISTING_CORE, type ListingCore } from "../../../actors/coordinator/listing_core.ts";
+import { encodeContext } from "../../../actors/dynamo/object/context.ts";
+import { withoutHistory } from "../../../actors/dynamo/object/history.ts";
 import {
   createVersion,
   type Sibling,
   type StoredObject,
   type Write,
-} from "../../../actors/objects/object.ts";
-import { readStoredKey } from "../../../actors/objects/stored_key.ts";
-import { counted } from "../../../actors/objects/tally.ts";
-import { decodeTally, encodeTally } from "../../../actors/objects/tally_codec.ts";
+} from "../../../actors/dynamo/object/object.ts";
+import { readStoredKey } from "../../../actors/dynamo/object/stored_key.ts";
+import { counted } from "../../../actors/dynamo/object/tally.ts";
+import { decodeTally, encodeTally } from "../../../actors/dynamo/object/tally_codec.ts";
 import type { ReplicaStoreCore } from "../../../actors/replica_store/options.ts";
-import { partitionOf } from "../../../actors/ring_manager/ring.ts";
+import { partitionOf } from "../../../actors/dynamo/ring/ring.ts";
 import type { KeyType } from "../plans/key_types.ts";
 import type { PlannedCall } from "../plans/plan.ts";
 import { type Bug, type Plant, SHORT_MS, TWO_OF_THREE } from "./bug.ts";

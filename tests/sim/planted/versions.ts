@@ -4,10 +4,10 @@
  * @module
  */
 
-import { type Clock, type Dot, EMPTY_CLOCK, withDot } from "../../../actors/objects/version_vector.ts";
-import { createVersion, type Sibling, type StoredObject } from "../../../actors/objects/object.ts";
-import { merge } from "../../../actors/objects/merge.ts";
-import { STORE_PREFIX } from "../../../actors/objects/ids.ts";
+import { type Clock, type Dot, EMPTY_CLOCK, withDot } from "../../../actors/dynamo/object/version_vector.ts";
+import { createVersion, type Sibling, type StoredObject } from "../../../actors/dynamo/object/object.ts";
+import { merge } from "../../../actors/dynamo/object/merge.ts";
+import { STORE_PREFIX } from "../../../actors/dynamo/object/ids.ts";
 import { REPLICA_STORE_CORE, type ReplicaStoreCore } from "../../../actors/replica_store/options.ts";
 import { APART, type Bug, OPTIONS, type Plant, TORN } from "./bug.ts";
 

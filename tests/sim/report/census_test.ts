@@ -1,4 +1,4 @@
-import { assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { census, TRAITS } from "./census.ts";
 import { type Plan, planOf } from "../plans/plan.ts";
 

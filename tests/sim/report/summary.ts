@@ -3,7 +3,7 @@
  * nothing about disk failures. So a run fails if a kind of fault never occurred.
  */
 
-import { counted, duration } from "../../../cli/paint.ts";
+import { counted, duration } from "../../../cli/common/paint.ts";
 import { FAULT_KINDS, type FaultKind } from "../../../actors/simulated/faults.ts";
 import { type Figure, FIGURES, HINT_FIGURES } from "./figures.ts";
 import { KIND_NAMES } from "../plans/kinds.ts";

@@ -10,12 +10,18 @@
  * it is shown as a number of bytes.
  */
 
-import { decodeUtf8 } from "../../../actors/runtime/bytes.ts";
-import { crc32c } from "../../../actors/runtime/crc32c.ts";
-import { LIMITS } from "../../../actors/runtime/limits.ts";
+import { decodeUtf8 } from "../../../storage/util/bytes.ts";
+import { crc32c } from "../../../storage/util/crc32c.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
 import type { SeenMessage } from "../../../actors/simulated/wires.ts";
-import { type Frame, HEADER_BYTES, PREFIX_BYTES, TRACE_BYTES, WireError } from "../../../net/wire/frame.ts";
-import { FrameReader } from "../../../net/wire/frame_reader.ts";
+import {
+  type Frame,
+  HEADER_BYTES,
+  PREFIX_BYTES,
+  TRACE_BYTES,
+  WireError,
+} from "../../../net/wire/frames/frame.ts";
+import { FrameReader } from "../../../net/wire/frames/frame_reader.ts";
 import { ADMIN, ADMIN_REPLY, CONTROL, CONTROL_REPLY } from "../../../net/wire/messages/control.ts";
 import { ABOUT, HELLO, PING, PONG, REFUSED, WELCOME } from "../../../net/wire/messages/handshake_messages.ts";
 import { type Message, readMessage } from "../../../net/wire/messages/message.ts";

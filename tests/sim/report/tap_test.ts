@@ -1,13 +1,13 @@
 import fc from "fast-check";
-import { concatBytes, encodeUtf8 } from "../../../actors/runtime/bytes.ts";
-import { LIMITS } from "../../../actors/runtime/limits.ts";
-import { assert, assertEquals, assertNotEquals } from "../../../actors/runtime/testing/assert.ts";
+import { concatBytes, encodeUtf8 } from "../../../storage/util/bytes.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
+import { assert, assertEquals, assertNotEquals } from "../../../storage/util/testing/assert.ts";
 import type { SeenMessage, Travelling } from "../../../actors/simulated/wires.ts";
 import { MESSAGES } from "../../../net/testing/messages.ts";
-import { FrameWriter } from "../../../net/wire/frame_writer.ts";
+import { FrameWriter } from "../../../net/wire/frames/frame_writer.ts";
 import { ADMIN, ADMIN_REPLY, CONTROL, CONTROL_REPLY } from "../../../net/wire/messages/control.ts";
 import { ABOUT, HELLO, PING, PONG, REFUSED, WELCOME } from "../../../net/wire/messages/handshake_messages.ts";
-import { PROTOCOL_VERSION } from "../../../actors/runtime/protocol_version.ts";
+import { PROTOCOL_VERSION } from "../../../storage/util/protocol_version.ts";
 import { type Message, writeMessage } from "../../../net/wire/messages/message.ts";
 import {
   KEEP,

@@ -1,4 +1,4 @@
-import { assert, assertEquals, assertThrows } from "../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertThrows } from "../../../storage/util/testing/assert.ts";
 import { planOf } from "../plans/plan.ts";
 import { simulate } from "../scenario.ts";
 import { timelineOf, watch } from "./timeline.ts";

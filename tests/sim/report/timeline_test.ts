@@ -1,4 +1,4 @@
-import { assert, assertEquals, assertNotEquals } from "../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertNotEquals } from "../../../storage/util/testing/assert.ts";
 import { MESSAGES } from "../../../net/testing/messages.ts";
 import { planOf } from "../plans/plan.ts";
 import { type Report, simulate } from "../scenario.ts";

@@ -3,11 +3,11 @@
  * lists the options.
  */
 
-import { defaulted, describeFlags, optional, parseFlags } from "../../../cli/flags.ts";
-import * as kind from "../../../cli/kinds.ts";
-import { paint } from "../../../cli/paint.ts";
-import { RealTerminal, type Terminal } from "../../../cli/terminal.ts";
-import { Progress } from "../../../cli/progress.ts";
+import { defaulted, describeFlags, optional, parseFlags } from "../../../cli/common/flags.ts";
+import * as kind from "../../../cli/common/kinds.ts";
+import { paint } from "../../../cli/common/paint.ts";
+import { RealTerminal, type Terminal } from "../../../cli/common/terminal.ts";
+import { Progress } from "../../../cli/common/progress.ts";
 import { type Job, LIFE, type Outcome } from "./scale_measure.ts";
 import { drawChart, svgOf } from "./scale_plot.ts";
 import { chartsOf, Findings, SCALE_LIMITS, tablesOf } from "./scale_report.ts";

@@ -8,15 +8,15 @@
  * The option `codec` does it, and a test shows that the result is the same.
  */
 
-import { GOSSIPER_CORE, type GossiperCore } from "../../../actors/gossiper/gossiper.ts";
-import { decodeGossip, encodeGossip, gossipBytes } from "../../../actors/gossiper/gossip_codec.ts";
+import { GOSSIPER_CORE, type GossiperCore } from "../../../actors/membership/gossiper.ts";
+import { decodeGossip, encodeGossip, gossipBytes } from "../../../actors/dynamo/gossip/gossip_codec.ts";
 import {
   type LivenessChange,
   type Membership,
   untilNextRoundMs,
-} from "../../../actors/gossiper/membership.ts";
-import type { Gossip, Rumour } from "../../../actors/gossiper/rumour.ts";
-import type { RingDigest } from "../../../actors/ring_manager/ring_codec.ts";
+} from "../../../actors/dynamo/gossip/membership.ts";
+import type { Gossip, Rumour } from "../../../actors/dynamo/gossip/rumour.ts";
+import type { RingDigest } from "../../../actors/dynamo/ring/ring_codec.ts";
 import { Events } from "../../../actors/simulated/events.ts";
 import { SimulatedRandom } from "../../../actors/simulated/random.ts";
 

@@ -1,6 +1,6 @@
 /** Draws curves: with braille characters for a terminal, and as SVG for a web page. */
 
-import type { Paint } from "../../../cli/paint.ts";
+import type { Paint } from "../../../cli/common/paint.ts";
 
 /** A curve. */
 export interface Curve {
@@ -45,7 +45,7 @@ const DOTS = [[0x01, 0x08], [0x02, 0x10], [0x04, 0x20], [0x40, 0x80]] as const;
  * @example
  * ```ts
  * import { drawChart } from "./scale_plot.ts";
- * import { paint } from "../../../cli/paint.ts";
+ * import { paint } from "../../../cli/common/paint.ts";
  * import { assertStringIncludes } from "@std/assert";
  *
  * const curves = [{ name: "square", points: [[0, 0], [1, 1], [2, 4]] as const }];

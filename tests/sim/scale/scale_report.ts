@@ -3,9 +3,9 @@
  * loss. Curves and a check of the limits follow.
  */
 
-import { type Paint, table } from "../../../cli/paint.ts";
-import { gossipBytes } from "../../../actors/gossiper/gossip_codec.ts";
-import { MOST_RUMOURS } from "../../../actors/gossiper/rumour.ts";
+import { type Paint, table } from "../../../cli/common/paint.ts";
+import { gossipBytes } from "../../../actors/dynamo/gossip/gossip_codec.ts";
+import { MOST_RUMOURS } from "../../../actors/dynamo/gossip/rumour.ts";
 import { FANOUT } from "./scale_cluster.ts";
 import type { Life, Outcome, Spread } from "./scale_measure.ts";
 import type { Chart, Curve } from "./scale_plot.ts";

@@ -3,18 +3,18 @@
  * Planted bugs show which mistakes these limits find.
  */
 
-import { type DetectorOptions, FailureDetector } from "../../../actors/gossiper/failure_detector.ts";
-import { type Heard, Membership, type Round } from "../../../actors/gossiper/membership.ts";
-import { compareRumours, type Gossip, type Rumour } from "../../../actors/gossiper/rumour.ts";
-import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testing/assert.ts";
-import type { GossiperCore } from "../../../actors/gossiper/gossiper.ts";
+import { type DetectorOptions, FailureDetector } from "../../../actors/dynamo/gossip/failure_detector.ts";
+import { type Heard, Membership, type Round } from "../../../actors/dynamo/gossip/membership.ts";
+import { compareRumours, type Gossip, type Rumour } from "../../../actors/dynamo/gossip/rumour.ts";
+import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
+import type { GossiperCore } from "../../../actors/membership/gossiper.ts";
 import { World } from "../../../cli/testing/world.ts";
 import { jobsOf, main } from "./scale.ts";
 import { GossipCluster, type GossipClusterOptions } from "./scale_cluster.ts";
 import { LIFE, live, spread } from "./scale_measure.ts";
 import { drawChart, svgOf } from "./scale_plot.ts";
 import { chartsOf, expectedBytes, Findings, quantile, SCALE_LIMITS } from "./scale_report.ts";
-import { paint } from "../../../cli/paint.ts";
+import { paint } from "../../../cli/common/paint.ts";
 
 type Core = GossipClusterOptions["core"];
 

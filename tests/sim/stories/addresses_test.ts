@@ -3,9 +3,9 @@
  * of its data, must not be taken for that member.
  */
 
-import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { Client } from "../../../net/client/client.ts";
-import { Node, type NodeOptions } from "../../../net/node.ts";
+import { Node, type NodeOptions } from "../../../net/server/node.ts";
 import { failureOf, machine, onStage, type Stage } from "../stage.ts";
 
 const BASE: NodeOptions = {

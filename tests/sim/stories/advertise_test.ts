@@ -1,8 +1,8 @@
 /** A node's advertised address is wrong: it belongs to another node, or nobody reaches the node there. */
 
-import { assert, assertEquals, assertMatch, assertRejects } from "../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { Client } from "../../../net/client/client.ts";
-import { Node, type NodeOptions } from "../../../net/node.ts";
+import { Node, type NodeOptions } from "../../../net/server/node.ts";
 import { failureOf, machine, onStage, type Stage, statusOf } from "../stage.ts";
 
 const FIRST = "node1.invalid:3001";

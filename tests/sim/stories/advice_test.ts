@@ -1,7 +1,7 @@
 /** Members cannot vote on membership changes. Their status must give the reason, and advice that works. */
 
-import type { Verdict } from "../../../actors/operator/verdict.ts";
-import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testing/assert.ts";
+import type { Verdict } from "../../../actors/messages/verdict.ts";
+import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { machine, onStage, type Stage, statusOf } from "../stage.ts";
 
 /** Starts the nodes at `indexes` from older copies of their disks, so that they lose their votes. */

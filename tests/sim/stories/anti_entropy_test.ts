@@ -2,9 +2,9 @@
  * Anti-entropy makes replicas equal even if nobody reads them, and reports correctly how long ago they were equal.
  */
 
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
-import type { NodeStatus, PartitionsView } from "../../../actors/operator/operator_protocol.ts";
-import type { NodeCores } from "../../../net/node.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import type { NodeStatus, PartitionsView } from "../../../actors/messages/operator_protocol.ts";
+import type { NodeCores } from "../../../net/server/node.ts";
 import { machine, onStage, others, type Stage } from "../stage.ts";
 
 const NODES = [0, 1, 2];

@@ -3,13 +3,13 @@
  * background work must stop, and continue afterwards. No work may exceed a limit that an operator has set.
  */
 
-import { Budget } from "../../../actors/repair/budget.ts";
-import type { BudgetSettings } from "../../../actors/repair/budget.ts";
-import { encodeUtf8 } from "../../../actors/runtime/bytes.ts";
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { Budget } from "../../../actors/runtime/budget.ts";
+import type { BudgetSettings } from "../../../actors/runtime/budget.ts";
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { Simulation } from "../../../actors/simulated/simulation.ts";
 import { Client } from "../../../net/client/client.ts";
-import { Node, type NodeCores } from "../../../net/node.ts";
+import { Node, type NodeCores } from "../../../net/server/node.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { onStage, others, replicasOf, type Stage } from "../stage.ts";
 

@@ -1,14 +1,14 @@
 /** Nodes are restored from backups, in a cluster that still runs, and in one that has lost all its nodes. */
 
-import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { DiskSnapshot } from "../../../actors/simulated/disk.ts";
 import { Client } from "../../../net/client/client.ts";
-import { Node } from "../../../net/node.ts";
+import { Node } from "../../../net/server/node.ts";
 import { restore } from "../../../actors/node/offline/restore.ts";
 import { NODE_MEMORY_CORE } from "../../../actors/node/stores.ts";
-import { encodeUtf8 } from "../../../actors/runtime/bytes.ts";
-import type { Engine } from "../../../storage/engine.ts";
-import { type EngineName, ENGINES } from "../../../storage/engines.ts";
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
+import type { Engine } from "../../../storage/engine/engine.ts";
+import { type EngineName, ENGINES } from "../../../storage/engine/engines.ts";
 import { withChanges } from "../../../storage/testing/with_changes.ts";
 import { answerOf, failureOf, machine, onStage, type Stage } from "../stage.ts";
 

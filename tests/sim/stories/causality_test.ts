@@ -1,9 +1,9 @@
 /** Faults 23 to 30, 32 and 35 of `tests/FAULTS.md`, as clients of a whole cluster see them. */
 
-import { decodeSeen, encodeContext } from "../../../actors/objects/context.ts";
-import { encodeUtf8 } from "../../../actors/runtime/bytes.ts";
-import { LIMITS } from "../../../actors/runtime/limits.ts";
-import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testing/assert.ts";
+import { decodeSeen, encodeContext } from "../../../actors/dynamo/object/context.ts";
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
+import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { failureOf, machine, onStage, type Stage } from "../stage.ts";
 

@@ -1,12 +1,12 @@
 /** Tests of the client: the requests that it refuses, and the nodes that it chooses. */
 
-import { assert, assertEquals, assertMatch, assertRejects } from "../../../actors/runtime/testing/assert.ts";
-import { partitionOf } from "../../../actors/ring_manager/ring.ts";
-import { encodeUtf8 } from "../../../actors/runtime/bytes.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
+import { partitionOf } from "../../../actors/dynamo/ring/ring.ts";
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import type { SeenMessage } from "../../../actors/simulated/wires.ts";
-import { LIMITS } from "../../../actors/runtime/limits.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
 import { Client } from "../../../net/client/client.ts";
-import { Node } from "../../../net/node.ts";
+import { Node } from "../../../net/server/node.ts";
 import { Window } from "../../../net/wire/window.ts";
 import { failureOf, onStage } from "../stage.ts";
 

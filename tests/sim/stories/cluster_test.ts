@@ -7,7 +7,7 @@ import {
   assertInstanceOf,
   assertMatch,
   assertRejects,
-} from "../../../actors/runtime/testing/assert.ts";
+} from "../../../storage/util/testing/assert.ts";
 import type { Fault } from "../../../actors/simulated/faults.ts";
 import { Client } from "../../../net/client/client.ts";
 import { DenamoError } from "../../../net/client/errors.ts";

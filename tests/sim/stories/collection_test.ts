@@ -3,13 +3,13 @@
  * disk may bring back a deleted value or its tombstone (Riak's doomstone).
  */
 
-import { encodeUtf8 } from "../../../actors/runtime/bytes.ts";
-import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testing/assert.ts";
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
+import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import type { NodeCores } from "../../../net/node.ts";
+import type { NodeCores } from "../../../net/server/node.ts";
 import { machine, onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
-import { hasLongHistory, LONG, withoutHistory } from "../../../actors/objects/history.ts";
-import { isSimple } from "../../../actors/objects/simple.ts";
+import { hasLongHistory, LONG, withoutHistory } from "../../../actors/dynamo/object/history.ts";
+import { isSimple } from "../../../actors/dynamo/object/simple.ts";
 
 /** Rounds of collection begin often and wait only 2 s for requests, because these tests make no slow requests. */
 const SOON: NodeCores = { collector: { everyMs: 500, waitMs: 2_000 } };

@@ -2,7 +2,7 @@
  * The two policies for concurrent writes: keep all of them, or keep only the last one and count the others as lost.
  */
 
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { Cluster } from "../../../net/cluster/cluster.ts";
 
 async function clusterWith(

@@ -1,7 +1,7 @@
 /** Counters and items, with a whole cluster. */
 
-import { decodeUtf8 } from "../../../actors/runtime/bytes.ts";
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { decodeUtf8 } from "../../../storage/util/bytes.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { DenamoError } from "../../../net/client/errors.ts";
 import { Cluster } from "../../../net/cluster/cluster.ts";
 import { failureOf, machine, onStage } from "../stage.ts";

@@ -1,7 +1,7 @@
 /** Nodes whose configuration names another storage engine than the one that has their data. */
 
-import { assert, assertEquals, assertRejects } from "../../../actors/runtime/testing/assert.ts";
-import { type EngineName, ENGINES, storeDirectory } from "../../../storage/engines.ts";
+import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
+import { type EngineName, ENGINES, storeDirectory } from "../../../storage/engine/engines.ts";
 import { machine, onStage, type Stage } from "../stage.ts";
 
 /** Every engine, each with a different one. */

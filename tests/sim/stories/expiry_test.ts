@@ -1,8 +1,8 @@
 /** Values with a time to live expire at the right time, even if a clock is wrong, and do not come back. */
 
-import { assert, assertEquals, assertMatch, assertRejects } from "../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { Cluster } from "../../../net/cluster/cluster.ts";
-import type { NodeCores } from "../../../net/node.ts";
+import type { NodeCores } from "../../../net/server/node.ts";
 
 const YEARS = 10 * 365 * 86_400_000;
 const TTL = { ttlMs: 20_000 };

@@ -1,8 +1,8 @@
 /** A value lives until its latest time to live has passed, whoever was away, and all ports agree on that. */
 
-import { assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { RedisClient } from "../../../net/resp/testing/redis_client.ts";
+import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
 
 const PORT = 6379;

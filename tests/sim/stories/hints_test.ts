@@ -3,19 +3,19 @@
  * broken promises.
  */
 
-import { HANDOFF_CORE } from "../../../actors/handoff/handoff.ts";
-import { encodeUtf8 } from "../../../actors/runtime/bytes.ts";
+import { HANDOFF_CORE } from "../../../actors/repair/handoff.ts";
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import {
   assert,
   assertEquals,
   assertInstanceOf,
   assertMatch,
   fail,
-} from "../../../actors/runtime/testing/assert.ts";
+} from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { NODE_MEMORY_CORE } from "../../../actors/node/stores.ts";
-import type { NodeCores } from "../../../net/node.ts";
-import type { Change } from "../../../storage/engine.ts";
+import type { NodeCores } from "../../../net/server/node.ts";
+import type { Change } from "../../../storage/engine/engine.ts";
 import { failureOf, machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
 
 /** The hints and the store both use the lsm engine. */

@@ -1,9 +1,9 @@
 /** Membership changes that are interrupted, or that happen while members are down: FAULTS 55. */
 
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
-import { flagsFor } from "../../../actors/operator/advice.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import { flagsFor } from "../../../actors/admin/advice.ts";
 import type { Client } from "../../../net/client/client.ts";
-import type { NodeCores } from "../../../net/node.ts";
+import type { NodeCores } from "../../../net/server/node.ts";
 import { planOf } from "../plans/plan.ts";
 import { dropsEarly } from "../planted/rings.ts";
 import { simulate } from "../scenario.ts";

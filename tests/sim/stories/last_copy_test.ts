@@ -2,13 +2,13 @@
 
 import { NODE_MEMORY_CORE } from "../../../actors/node/stores.ts";
 import { REFILLER_CORE } from "../../../actors/repair/refiller.ts";
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { machine, onStage, type Stage, statusOf } from "../stage.ts";
 import { isAtRest } from "./under_load.ts";
-import { WriteQuorum } from "../../../actors/coordinator/write_quorum.ts";
-import type { NodeCores } from "../../../net/node.ts";
-import { MOVER_CORE } from "../../../actors/repair/mover.ts";
+import { WriteQuorum } from "../../../actors/dynamo/quorum/write_quorum.ts";
+import type { NodeCores } from "../../../net/server/node.ts";
+import { MOVER_CORE } from "../../../actors/membership/rebalancer.ts";
 
 const KEYS = Array.from({ length: 100 }, (_, n) => `k${n}`);
 

@@ -3,10 +3,10 @@
  * member must hand over its hints before it goes.
  */
 
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
-import type { BudgetSettings } from "../../../actors/repair/budget.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import type { BudgetSettings } from "../../../actors/runtime/budget.ts";
 import type { Client } from "../../../net/client/client.ts";
-import type { NodeCores } from "../../../net/node.ts";
+import type { NodeCores } from "../../../net/server/node.ts";
 import { onStage, others, replicasOf, type Stage } from "../stage.ts";
 
 const NODES = 4;

@@ -1,12 +1,12 @@
 /** The keys of a whole cluster are listed, whatever happens to its nodes. */
 
-import { decodeUtf8 } from "../../../actors/runtime/bytes.ts";
-import { LISTING_CORE } from "../../../actors/listing/listing_core.ts";
+import { decodeUtf8 } from "../../../storage/util/bytes.ts";
+import { LISTING_CORE } from "../../../actors/coordinator/listing_core.ts";
 import { NODE_MEMORY_CORE } from "../../../actors/node/stores.ts";
-import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { ClientErrorCode, DenamoError } from "../../../net/client/errors.ts";
-import type { NodeCores } from "../../../net/node.ts";
+import type { NodeCores } from "../../../net/server/node.ts";
 import { failureOf, machine, onStage, type Stage } from "../stage.ts";
 
 async function keysOf(client: Client, prefix = ""): Promise<string[]> {

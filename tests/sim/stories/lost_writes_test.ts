@@ -1,10 +1,10 @@
 /** Writes that are re-sent, or made while most owners are away, succeed and are not lost. */
 
-import { createVersion } from "../../../actors/objects/object.ts";
-import { encodeUtf8 } from "../../../actors/runtime/bytes.ts";
-import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testing/assert.ts";
+import { createVersion } from "../../../actors/dynamo/object/object.ts";
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
+import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { Client } from "../../../net/client/client.ts";
-import { RedisClient } from "../../../net/resp/testing/redis_client.ts";
+import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { withChanges } from "../../../storage/testing/with_changes.ts";
 import { NODE_MEMORY_CORE } from "../../../actors/node/stores.ts";
 import type { Cores } from "../small_nodes.ts";

@@ -2,14 +2,14 @@
  * Joining a cluster, and nodes with an outdated ring or a copied id: the parts of FAULTS 52 to 57 that concern joins.
  */
 
-import { acceptorOf, unchanged } from "../../../actors/ring_manager/commit.ts";
-import { decodeAcceptor, encodeAcceptor } from "../../../actors/ring_manager/commit_codec.ts";
-import { plan } from "../../../actors/ring_manager/plan.ts";
-import { partitionOf, type Ring } from "../../../actors/ring_manager/ring.ts";
-import { encodeUtf8 } from "../../../actors/runtime/bytes.ts";
-import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testing/assert.ts";
+import { acceptorOf, unchanged } from "../../../actors/dynamo/ring/paxos.ts";
+import { decodeAcceptor, encodeAcceptor } from "../../../actors/dynamo/ring/paxos_codec.ts";
+import { plan } from "../../../actors/dynamo/ring/plan.ts";
+import { partitionOf, type Ring } from "../../../actors/dynamo/ring/ring.ts";
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
+import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { Client } from "../../../net/client/client.ts";
-import { Node, type NodeOptions } from "../../../net/node.ts";
+import { Node, type NodeOptions } from "../../../net/server/node.ts";
 import { openNodeJournal } from "../../../actors/node/node_journal.ts";
 import { machine, onStage, type Stage } from "../stage.ts";
 

@@ -1,7 +1,7 @@
 /** Membership changes in clusters that hold data, while clients read and write: FAULTS 51, 55, 57 and 59. */
 
-import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testing/assert.ts";
-import type { NodeCores } from "../../../net/node.ts";
+import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
+import type { NodeCores } from "../../../net/server/node.ts";
 import { machine, onStage, type Stage } from "../stage.ts";
 import { isAtRest, joined, KEYS, newcomer, underLoad } from "./under_load.ts";
 

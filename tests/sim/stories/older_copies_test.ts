@@ -1,6 +1,6 @@
 /** Nodes start from older copies of their disks after tombstones were collected. No deleted value may come back. */
 
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { machine, onStage, type Stage } from "../stage.ts";
 import { isAtRest } from "./under_load.ts";

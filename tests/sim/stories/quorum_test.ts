@@ -2,15 +2,15 @@
  * Quorums in a whole cluster: two flaws of RLDB (the project that denamo began with), read repair, small clusters.
  */
 
-import { ReadQuorum } from "../../../actors/coordinator/read_quorum.ts";
-import type { ReadAnswer } from "../../../actors/replica_store/key_requests.ts";
-import type { NodeId } from "../../../actors/objects/ids.ts";
-import { encodeUtf8, equalBytes } from "../../../actors/runtime/bytes.ts";
-import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testing/assert.ts";
+import { ReadQuorum } from "../../../actors/dynamo/quorum/read_quorum.ts";
+import type { ReadAnswer } from "../../../actors/dynamo/quorum/answers.ts";
+import type { NodeId } from "../../../actors/dynamo/object/ids.ts";
+import { encodeUtf8, equalBytes } from "../../../storage/util/bytes.ts";
+import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { Cluster } from "../../../net/cluster/cluster.ts";
-import type { NodeCores } from "../../../net/node.ts";
-import { preferenceList } from "../../../actors/ring_manager/ring.ts";
+import type { NodeCores } from "../../../net/server/node.ts";
+import { preferenceList } from "../../../actors/dynamo/ring/ring.ts";
 import { failureOf, machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
 
 /** The read quorum of RLDB: it waits until enough replies are identical. */

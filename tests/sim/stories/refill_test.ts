@@ -1,6 +1,6 @@
 /** A node fetches lost data from the other owners, while its store crashes or its disk is slow. */
 
-import { assert, assertEquals, fail } from "../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, fail } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { machine, onStage, type Stage } from "../stage.ts";
 

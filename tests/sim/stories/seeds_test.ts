@@ -1,8 +1,8 @@
 /** Nodes that form a cluster: they ask each other at the same time, or their seeds are down when they ask. */
 
-import { assert, assertEquals, assertMatch, assertRejects } from "../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { Client } from "../../../net/client/client.ts";
-import { Node } from "../../../net/node.ts";
+import { Node } from "../../../net/server/node.ts";
 import { failureOf, onStage, type Stage } from "../stage.ts";
 
 const PORTS = [4001, 4002, 4003];

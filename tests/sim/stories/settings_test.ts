@@ -1,8 +1,8 @@
 /** Members that are restarted with other settings: zones, weights, and settings that must agree. */
 
-import { assert, assertEquals, assertRejects } from "../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import type { NodeOptions } from "../../../net/node.ts";
+import type { NodeOptions } from "../../../net/server/node.ts";
 import { onStage, type Stage, statusOf } from "../stage.ts";
 import { isAtRest, KEYS, underLoad } from "./under_load.ts";
 

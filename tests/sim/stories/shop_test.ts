@@ -1,9 +1,9 @@
 /**
- * A shop as `net/CLIENT.md` describes it, with sessions, carts and a counter. Each node in turn is killed, hangs or
- * is cut off from the others. No acknowledged write is lost or undone, and calls stay fast.
+ * A shop as `net/client/README.md` describes it, with sessions, carts and a counter. Each node in turn is killed, hangs
+ * or is cut off from the others. No acknowledged write is lost or undone, and calls stay fast.
  */
 
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { GetResult } from "../../../net/client/found.ts";
 import { machine, onStage, type Stage } from "../stage.ts";

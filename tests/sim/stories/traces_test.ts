@@ -1,8 +1,8 @@
 /** Traces of requests in a simulated cluster, as a trace collector such as Jaeger receives them. */
 
-import { decodeUtf8, encodeUtf8 } from "../../../actors/runtime/bytes.ts";
-import type { Connection } from "../../../actors/runtime/environment.ts";
-import { assert, assertEquals, assertMatch } from "../../../actors/runtime/testing/assert.ts";
+import { decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
+import type { Connection } from "../../../storage/env/environment.ts";
+import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { Cluster } from "../../../net/cluster/cluster.ts";
 
 /** A span in the format of OTLP, the protocol of OpenTelemetry. */

@@ -1,7 +1,7 @@
 /** A node that doubts its data directory must not refuse requests for longer than necessary. */
 
-import { DiskError } from "../../../actors/runtime/environment.ts";
-import { assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { DiskError } from "../../../storage/env/environment.ts";
+import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { machine, onStage, statusOf } from "../stage.ts";
 import { isAtRest } from "./under_load.ts";
 

@@ -1,8 +1,8 @@
 /** Membership changes of clusters that hold data, while a client reads and writes. */
 
-import { assert } from "../../../actors/runtime/testing/assert.ts";
+import { assert } from "../../../storage/util/testing/assert.ts";
 import { Client } from "../../../net/client/client.ts";
-import { Node, type NodeCores, type NodeOptions } from "../../../net/node.ts";
+import { Node, type NodeCores, type NodeOptions } from "../../../net/server/node.ts";
 import type { Stage } from "../stage.ts";
 
 const BASE: NodeOptions = { logLevel: "silent", partitions: 16, storage: { path: "data", reserveBytes: 0 } };

@@ -1,9 +1,9 @@
 /** Members that speak different versions of the protocol: an upgrade, a downgrade, and an incompatible version. */
 
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { SeenMessage } from "../../../actors/simulated/wires.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { PROTOCOL_VERSION, type Version } from "../../../actors/runtime/protocol_version.ts";
+import { PROTOCOL_VERSION, type Version } from "../../../storage/util/protocol_version.ts";
 import { onStage } from "../stage.ts";
 import { spokenIn } from "../report/tap.ts";
 

@@ -1,6 +1,6 @@
 /** The methods `put`, `set`, `update` and `delete` of the client, with a whole cluster. */
 
-import { assert, assertEquals } from "../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { GetResult } from "../../../net/client/found.ts";
 import { failureOf, machine, onStage, others, replicasOf } from "../stage.ts";
@@ -81,7 +81,7 @@ Deno.test("every write returns a context, and a later write with that context re
     assertEquals((await client.get("k")).texts(), []);
   }));
 
-/** An application's counter as `net/CLIENT.md` shows it: every process writes its own total. */
+/** An application's counter as `net/client/README.md` shows it: every process writes its own total. */
 class Counter {
   #own = 0;
 
@@ -139,7 +139,7 @@ for (const faults of [[], ["pause", "two-way", "kill"]] as const) {
     }));
 }
 
-/** An application's sessions as `net/CLIENT.md` shows them: a logout writes a mark, which wins every merge. */
+/** An application's sessions as `net/client/README.md` shows them: a logout writes a mark, which wins every merge. */
 class Sessions {
   constructor(private readonly client: Client) {}
 

@@ -3,14 +3,14 @@
  * that the page gets what a real node would send.
  */
 
-import { History } from "../../../../actors/operator/recent_news.ts";
-import { flowsOf, type Known, type NodeSummary, Reports } from "../../../../actors/operator/overview.ts";
-import { findProblems } from "../../../../actors/operator/problems.ts";
-import { WELL } from "../../../../actors/operator/testing/facts.ts";
-import { type Finding, Memory, type Problem } from "../../../../actors/operator/verdict.ts";
-import { claim } from "../../../../actors/ring_manager/claim.ts";
-import { type Change, type Move, movesBetween, plan } from "../../../../actors/ring_manager/plan.ts";
-import { createRing, type Member, type Ring } from "../../../../actors/ring_manager/ring.ts";
+import { History } from "../../../../actors/admin/recent_news.ts";
+import { flowsOf, type Known, type NodeSummary, Reports } from "../../../../actors/messages/overview.ts";
+import { findProblems } from "../../../../actors/admin/problems.ts";
+import { WELL } from "../../../../actors/admin/testing/facts.ts";
+import { type Finding, Memory, type Problem } from "../../../../actors/messages/verdict.ts";
+import { claim } from "../../../../actors/dynamo/ring/claim.ts";
+import { type Change, type Move, movesBetween, plan } from "../../../../actors/dynamo/ring/plan.ts";
+import { createRing, type Member, type Ring } from "../../../../actors/dynamo/ring/ring.ts";
 import { SimulatedRandom } from "../../../../actors/simulated/random.ts";
 import { EVERY_MS, SAMPLES } from "../../event_routes.ts";
 

@@ -3,7 +3,7 @@
  * cluster, and a test can change it.
  */
 
-import { assertEquals } from "../../../../actors/runtime/testing/assert.ts";
+import { assertEquals } from "../../../../storage/util/testing/assert.ts";
 import { check } from "../checkers.ts";
 import type { Operation, Outcome } from "../history.ts";
 import { PARENT } from "../../plans/key_types.ts";

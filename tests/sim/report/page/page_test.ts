@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { assert, assertEquals, assertNotEquals } from "../../../../actors/runtime/testing/assert.ts";
+import { assert, assertEquals, assertNotEquals } from "../../../../storage/util/testing/assert.ts";
 import { planOf } from "../../plans/plan.ts";
 import { simulate } from "../../scenario.ts";
 import { timelineOf, watch } from "../timeline.ts";

@@ -1,0 +1,235 @@
+/**
+ * Tests the user tables of three members. A test can cut the connections of a member.
+ *
+ * @module
+ */
+
+import fc from "fast-check";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { ActorSystem } from "../runtime/system.ts";
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
+import { fake } from "../runtime/testing/fake.ts";
+import { oneForOne } from "../runtime/testing/stage.ts";
+import { Access, access } from "./access.ts";
+import type { AccessProtocol, UserChange, UserOutcome } from "../messages/access_protocol.ts";
+import {
+  decodeUsers,
+  encodeUsers,
+  mayDo,
+  mergeUsers,
+  ROLES,
+  type User,
+  type Users,
+} from "../messages/users.ts";
+import type { Envelope } from "../runtime/messages.ts";
+
+const IDS = ["a0", "b0", "c0"].map((digits) => digits.repeat(16)) as [NodeId, NodeId, NodeId];
+const [A, B, C] = IDS;
+
+/** Fake hashes of passwords, which take no time to compute. */
+const PASSWORDS = {
+  verifierOf: (password: string) => `verifier of ${password}`,
+  isRight: (password: string, verifier: string) => verifier === `verifier of ${password}`,
+};
+
+const ANN: UserChange = { name: "ann", rights: { role: "write", prefixes: [] }, password: "secret" };
+const GONE = { rights: null, password: null };
+
+async function begin() {
+  const { environment, clock } = fake();
+  const cut = new Set<NodeId>();
+  const full = new Set<NodeId>();
+  const saved = new Map<NodeId, Uint8Array>();
+  const tables = new Map<NodeId, Access>();
+  const systems = new Map<NodeId, ActorSystem>();
+  const transport = {
+    send(envelope: Envelope) {
+      const { from, to } = envelope;
+      if (!cut.has(from.node) && !cut.has(to.node)) {
+        queueMicrotask(() => systems.get(to.node)!.deliver(envelope));
+      }
+      return true;
+    },
+  };
+  for (const node of IDS) {
+    const save = (bytes: Uint8Array) => {
+      saved.set(node, bytes);
+      return Promise.resolve(!full.has(node));
+    };
+    const table = new Access({
+      node,
+      members: () => IDS,
+      saved: null,
+      save,
+      passwords: PASSWORDS,
+      authority: () => null,
+    });
+    const system = new ActorSystem({ node, environment, transport });
+    tables.set(node, table);
+    systems.set(node, system);
+    await system.start(oneForOne(access(table)));
+  }
+  return {
+    clock,
+    cut,
+    full,
+    saved,
+    async change(node: NodeId, change: Partial<UserChange>): Promise<UserOutcome> {
+      const keeper = systems.get(node)!.ref<AccessProtocol>("access");
+      const outcome = keeper.ask("change", { ...ANN, ...change }, { timeoutMs: 10_000 });
+      await clock.advance(5_000);
+      return await outcome;
+    },
+    describe: (node: NodeId) => tables.get(node)!.describe(clock.now()),
+    logIn: (node: NodeId, password = "secret") => tables.get(node)!.logIn("ann", password),
+    tables,
+    async stop() {
+      for (const system of systems.values()) await system.stop();
+    },
+  };
+}
+
+Deno.test("users: a user who was added at one member can log in at every member, but only with the right password", async () => {
+  const { change, logIn, stop } = await begin();
+  assertEquals(await change(A, {}), { ok: true });
+  for (const node of IDS) {
+    assertEquals((logIn(node))?.role, "write");
+    assertEquals(await logIn(node, "guess"), null);
+  }
+  await stop();
+});
+
+Deno.test("users: an isolated member cannot change users, and checks logins with its old table of users", async () => {
+  const { change, cut, clock, describe, logIn, stop } = await begin();
+  await change(A, {});
+  await clock.advance(5_000);
+  assert(describe(C).ageMs! < 10_000);
+  cut.add(C);
+  const refusal = await change(C, { name: "bob" });
+  assert(!refusal.ok && refusal.definite);
+  assertMatch(refusal.message, /only 1 of 3 members answer.*nothing was changed/);
+  assertEquals(await change(A, GONE), { ok: true });
+  await clock.advance(60_000);
+  assertEquals([await logIn(A), (await logIn(C))?.name], [null, "ann"]);
+  assert(describe(C).ageMs! > 60_000);
+  assertEquals(describe(A).users, []);
+  cut.delete(C);
+  await clock.advance(5_000);
+  assertEquals(await logIn(C), null);
+  await stop();
+});
+
+Deno.test("users: a member that missed an update of the user table can still make the next update, and all members accept it", async () => {
+  const { change, cut, clock, logIn, stop, tables } = await begin();
+  cut.add(C);
+  assertEquals(await change(A, {}), { ok: true });
+  cut.delete(C);
+  cut.add(A);
+  assertEquals(await change(C, { rights: null, password: "new" }), { ok: true });
+  cut.delete(A);
+  await clock.advance(10_000);
+  for (const node of IDS) {
+    assertEquals([await logIn(node), (await logIn(node, "new"))?.role], [null, "write"]);
+  }
+  assertEquals(new Set(IDS.map((node) => tables.get(node)!.digest)).size, 1);
+  await stop();
+});
+
+Deno.test("users: a change that no majority has saved fails, but may still take effect later", async () => {
+  const { change, clock, full, logIn, stop } = await begin();
+  await change(A, {});
+  full.add(B).add(C);
+  const failure = await change(A, { rights: null, password: "new" });
+  assert(!failure.ok && !failure.definite);
+  assertEquals((logIn(C))?.name, "ann");
+  full.clear();
+  await clock.advance(10_000);
+  assertEquals((logIn(C, "new"))?.name, "ann");
+  await stop();
+});
+
+Deno.test("users: a login ends when its user is changed, but not when another user is changed", async () => {
+  const { change, logIn, tables, stop } = await begin();
+  await change(A, {});
+  const user = (await logIn(B))!;
+  await change(A, { name: "bob" });
+  assertEquals(tables.get(B)!.isCurrent(user), true);
+  await change(A, { rights: null, password: "new" });
+  assertEquals(tables.get(B)!.isCurrent(user), false);
+  await stop();
+});
+
+Deno.test("users: invalid changes are refused, and the error code gives the reason", async () => {
+  const { change, stop } = await begin();
+  const codeOf = async (more: Partial<UserChange>) => {
+    const outcome = await change(A, more);
+    return outcome.ok ? "" : outcome.code;
+  };
+  assertEquals(await codeOf(GONE), "unknown");
+  assertEquals(await codeOf({ rights: null }), "unknown");
+  assertEquals(await codeOf({ password: null }), "no-password");
+  assertEquals(await codeOf({ rights: { role: "admin", prefixes: ["a"] } }), "bad-request");
+  assertEquals([await codeOf({}), await codeOf({})], ["", "exists"]);
+  await stop();
+});
+
+Deno.test("users: after a restart, a member uses the table of users that it has saved", async () => {
+  const { change, saved, stop } = await begin();
+  await change(A, {});
+  const again = new Access({
+    node: C,
+    members: () => IDS,
+    saved: saved.get(C)!,
+    save: () => Promise.resolve(true),
+    passwords: PASSWORDS,
+    authority: () => null,
+  });
+  assertEquals((await again.logIn("ann", "secret"))?.role, "write");
+  await stop();
+});
+
+Deno.test("users: each role has all rights of the weaker roles, and a user can be limited to some key prefixes", () => {
+  const user = (role: User["role"], ...prefixes: string[]) => ({
+    name: "ann",
+    verifier: "",
+    version: 1,
+    stamp: "",
+    role,
+    prefixes,
+  });
+  const key = encodeUtf8("cart:7");
+  assertEquals(ROLES.map((needed) => mayDo(user("write"), needed, key)), [true, true, false]);
+  assertEquals(ROLES.map((needed) => mayDo(user("admin"), needed)), [true, true, true]);
+  assertEquals(mayDo(user(null), "read", key), false);
+  assertEquals([mayDo(user("read", "a", "cart:"), "read", key), mayDo(user("read", "carts"), "read", key)], [
+    true,
+    false,
+  ]);
+  assertEquals(mayDo(user("admin", "cart:"), "admin"), false);
+  assertEquals(mayDo(user("read", "cart:77"), "read", key), false);
+});
+
+Deno.test("users: merging two tables gives the same result in either order", () => {
+  const users = fc.array(fc.record({
+    name: fc.constantFrom("ann", "bob"),
+    role: fc.constantFrom(null, ...ROLES),
+    version: fc.integer({ min: 1, max: 3 }),
+    stamp: fc.constantFrom("0".repeat(16), "1".repeat(16)),
+  })).map((list): Users => {
+    // Real records with the same version and stamp are identical. So the other fields are derived from these two.
+    const records = list.map((one): User => ({
+      ...one,
+      role: one.version === 3 ? null : ROLES[one.version]!,
+      prefixes: [],
+      verifier: one.stamp,
+    }));
+    return records.reduce<Users>((all, one) => mergeUsers(all, new Map([[one.name, one]])), new Map());
+  });
+  fc.assert(fc.property(users, users, (a, b) => {
+    const merged = mergeUsers(a, b);
+    assertEquals(encodeUsers(merged), encodeUsers(mergeUsers(b, a)));
+    assertEquals(mergeUsers(merged, b), merged);
+    assertEquals(decodeUsers(encodeUsers(merged)), new Map([...merged].sort()));
+  }));
+});

@@ -1,0 +1,104 @@
+/**
+ * A member admits a new node to the cluster. It plans the next ring, and the members vote on this ring
+ * (`actors/dynamo/ring/paxos.ts`). Before that, the members must reach the new node at its address (`reach.ts`).
+ *
+ * In an empty cluster no partition has to move, so this one vote completes the join. During the vote the members refuse
+ * client writes, so that they stay empty. In a cluster with data, the vote only starts the move of partitions to the
+ * new node (`actors/dynamo/ring/moves.ts`).
+ */
+
+import type { Change } from "../dynamo/ring/plan.ts";
+import { HASH_NAME, type Ring } from "../dynamo/ring/ring.ts";
+import { encodeRing } from "../dynamo/ring/ring_codec.ts";
+import {
+  agree,
+  asPlanned,
+  believedAlive,
+  currentRing,
+  EMPTY_ONLY,
+  isAway,
+  refusal,
+  wishFor,
+} from "./moving.ts";
+import { AFTER_YOU, ASK, goesFirst, type Operator, type OperatorOptions } from "./options.ts";
+import { NOT_REACHED, whyNotReached } from "./reach.ts";
+import type { Refusal } from "../dynamo/ring/refusal.ts";
+import type { AdmitOutcome, Candidate } from "../messages/operator_protocol.ts";
+
+/** Admits a node to this cluster. Succeeds at once if the node is a member already. */
+export async function admit(self: Operator, candidate: Candidate): Promise<AdmitOutcome> {
+  const { options, candidacy } = self;
+  const { member: { id: node }, isFirst } = candidate;
+  if (node === options.node) {
+    return refusal(
+      "bad-address",
+      "that is the address of this node itself, or of a copy of its data directory",
+    );
+  }
+  if (candidacy.misplaced !== null) return refusal("misplaced", candidacy.misplaced.message);
+  if (candidacy.isJoining) {
+    const { claim, inDoubtWith } = candidacy;
+    const haveBothClaims = claim !== null && isFirst !== undefined;
+    if (haveBothClaims && inDoubtWith === null && goesFirst({ node, isFirst }, claim)) {
+      candidacy.hasGivenWay = true;
+      return refusal(AFTER_YOU, "the asked node is looking for a cluster, too, and will join this node");
+    }
+    return refusal("busy", "the asked node has not joined a cluster yet, either");
+  }
+  candidacy.admitting++;
+  try {
+    return await letIn(self, candidate);
+  } finally {
+    candidacy.admitting--;
+  }
+}
+
+async function letIn(self: Operator, candidate: Candidate): Promise<AdmitOutcome> {
+  const { conflicts, collection, addresses } = self.options;
+  const { member, replaces = null } = candidate;
+  // The ring may list the joining node's id at another address. If that member is down, assume that it has moved to the
+  // new address. If that member is alive, the joining node is a duplicate with a copied data directory.
+  const mayHaveMoved = await isAway(self, member.id);
+  const isDone = ({ members, change }: Ring) =>
+    members.some((one) => one.id === member.id && (mayHaveMoved || addresses.of(one) === member.address)) &&
+    (change === null || change.joining !== member.id || replaces === null || change.leaving === replaces);
+  const before = await currentRing(self);
+  // A member that repeats its request has passed this check. A difference in the settings is reported first.
+  if (!isDone(before) && differs({ ...before, conflicts }, candidate) === null) {
+    const why = await whyNotReached(self, before, await believedAlive(self), member);
+    if (why !== null) return refusal(NOT_REACHED, why);
+  }
+  const isGone = replaces !== null && await isAway(self, replaces);
+  // If this node holds data, the cluster is not empty: no need to ask whether other members hold data.
+  const { partitions } = await self.replicaStore.ask("weigh", {}, ASK);
+  let mayBeEmpty = replaces === null && partitions.length === 0;
+  const wish = asPlanned(candidate, (ring) => {
+    const change: Change = replaces === null
+      ? { kind: "join", member }
+      : { kind: "replace", id: replaces, member, isGone };
+    return differs({ ...ring, conflicts }, candidate) ?? wishFor(self, ring, change, mayBeEmpty);
+  });
+  const agreed = await agree(self, isDone, wish, () => mayBeEmpty = false);
+  return agreed.ok ? { ok: true, ring: encodeRing(agreed.ring), collection: collection.report() } : agreed;
+}
+
+/** Why a candidate can never be a member of this cluster; null if it can. */
+function differs(ring: Ring & Pick<OperatorOptions, "conflicts">, candidate: Candidate): Refusal | null {
+  const pairs = [
+    ["cluster name", "--cluster", ring.cluster, candidate.cluster],
+    ["partition count", "--partitions", ring.partitions, candidate.partitions],
+    ["N", "--quorum-n", ring.n, candidate.n],
+    ["conflicts", "--conflicts", ring.conflicts, candidate.conflicts],
+    ["key hash", null, HASH_NAME, candidate.hash],
+  ] as const;
+  for (const [what, flag, here, there] of pairs) {
+    if (here === there) continue;
+    const message = `${what}: ${here} in the cluster, ${there} at ${candidate.member.address}`;
+    const advice = flag === null ? "" : `; start that node with an empty directory and ${flag} ${here}`;
+    return refusal("mismatch", message + advice);
+  }
+  if (candidate.holdsData) {
+    return refusal("has-data", `${candidate.member.address} holds data; ${EMPTY_ONLY}`);
+  }
+  return null;
+}

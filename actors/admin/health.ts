@@ -1,0 +1,194 @@
+/** Checks this node's health periodically. Tracks how long each problem lasts. Logs problems that break requests. */
+
+import type { CoordinatorProtocol, CoordinatorStatus } from "../messages/coordinator_protocol.ts";
+import type { GossiperProtocol } from "../messages/gossiper_protocol.ts";
+import type { MemberView } from "../dynamo/gossip/membership.ts";
+import type { HintStoreProtocol, HintStoreStatus } from "../messages/handoff_protocol.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import type { ReplicaStoreStatus } from "../messages/store_protocol.ts";
+import type { CurrentRing } from "../messages/ring_protocol.ts";
+import type { ProcessFigures } from "../../storage/env/real/process.ts";
+import { askSettings } from "./moving.ts";
+import type { OperatorActorProtocol } from "../messages/operator_protocol.ts";
+import { ASK, type Link, type LinksProtocol, type Operator, type RuntimeFigures } from "./options.ts";
+import { type Facts, findProblems, type Reach } from "./problems.ts";
+import { Memory, type Verdict } from "../messages/verdict.ts";
+
+export const LOOK_MS = 5_000;
+/** How long a health check waits for other members to report their problems. Short, so that probes do not time out. */
+const REPORT = { timeoutMs: 300 };
+/** The maximum number of members that one health check asks for their problems, unless this node has lost its vote. */
+const MOST_ASKED = 10;
+
+export interface Look {
+  readonly current: CurrentRing;
+  readonly store: ReplicaStoreStatus;
+  readonly hints: HintStoreStatus;
+  readonly coordinator: CoordinatorStatus;
+  readonly news: readonly MemberView[];
+  readonly links: readonly Link[];
+  readonly runtime: RuntimeFigures;
+  readonly process: ProcessFigures | null;
+  readonly verdict: Verdict;
+}
+
+type Seen = Omit<Look, "verdict">;
+
+type Counts = Facts["requests"];
+
+const NO_REQUESTS: Counts = { answered: 0, failed: {} };
+
+/** Failures that are caused by the cluster, and not by the client's request. */
+const CLUSTER_FAILURES = ["quorum-unmet", "timeout", "unavailable", "overloaded", "ring-changing"];
+
+export class Health {
+  readonly #memory = new Memory();
+  /** The request counters at the last two health checks. Failures are counted from the older of these checks. */
+  #counts: readonly [Counts, Counts] = [NO_REQUESTS, NO_REQUESTS];
+  #failingSince: number | null = null;
+
+  constructor(readonly self: Operator) {}
+
+  /**
+   * Returns the node's state. Rejects if one of the node's actors does not answer. If `asksOthers` is true, also asks
+   * other members for their settings, and whether they may vote on membership changes.
+   */
+  async look({ asksOthers = false } = {}): Promise<Look> {
+    const { context, options, ringManager, replicaStore } = this.self;
+    const [current, store, hints, coordinator, news, links] = await Promise.all([
+      ringManager.ask("current", {}, ASK),
+      replicaStore.ask("describe", {}, ASK),
+      context.ref<HintStoreProtocol>("hint_store").ask("describe", {}, ASK),
+      context.ref<CoordinatorProtocol>("coordinator").ask("describe", {}, ASK),
+      context.ref<GossiperProtocol>("gossiper").ask("describe", {}, ASK),
+      context.ref<LinksProtocol>("peers").ask("describe", {}, ASK),
+    ]);
+    const [runtime, process] = [options.runtime(), options.process()];
+    const seen = { current, store, hints, coordinator, news, links, runtime, process };
+    const asked = asksOthers ? this.#membersToAsk(seen) : [];
+    const [reports, settings] = await Promise.all([
+      this.#reports(asked),
+      askSettings(this.self, asked, REPORT),
+    ]);
+    const facts = { ...this.#factsOf(seen, await this.#incomplete(seen), reports), settings };
+    return {
+      ...seen,
+      verdict: this.#memory.verdictFor(findProblems(facts), context.environment.clock.now()),
+    };
+  }
+
+  async watch(): Promise<void> {
+    const { coordinator, verdict, news, links } = await this.look();
+    this.#sendRingToSilent(news, links);
+    this.#counts = [this.#counts[1], countsOf(coordinator)];
+    const { log, environment: { clock } } = this.self.context;
+    const failing = verdict.problems.filter(({ severity }) => severity === "failing");
+    // A joining node briefly refuses writes. Do not log these refusals as an error.
+    const isJoining = failing.every(({ code }) => code === "not-let-in") && this.self.candidacy.isAsking;
+    if (failing.length > 0 && this.#failingSince === null && !isJoining) {
+      this.#failingSince = clock.now() - Math.max(...failing.map(({ forMs }) => forMs));
+      log.error("requests fail", { problems: failing.map(({ message }) => message) });
+    } else if (failing.length === 0 && this.#failingSince !== null) {
+      log.info("requests are served again", { afterMs: Math.round(clock.now() - this.#failingSince) });
+      this.#failingSince = null;
+    }
+  }
+
+  /**
+   * Sends the ring to members that are connected but do not gossip with this node. They may have an outdated ring,
+   * which does not list this node yet.
+   */
+  #sendRingToSilent(news: readonly MemberView[], links: readonly Link[]): void {
+    const connected = new Set(links.filter((link) => link.connected).map(({ node }) => node));
+    for (const { node, liveness } of news) {
+      if (liveness !== "alive" && connected.has(node)) this.self.ringManager.tell("sendRing", { node });
+    }
+  }
+
+  /** Chooses live members to ask. A node that cannot vote on ring changes asks all, to count the voters. */
+  #membersToAsk({ news, links, runtime }: Seen): NodeId[] {
+    // Skip the other members just after the start, when tools poll this node's health very often.
+    if (runtime.status.uptimeMs < LOOK_MS && !runtime.hasLostVote) return [];
+    const connected = new Set(links.filter((link) => link.connected).map(({ node }) => node));
+    return news.filter(({ node, liveness }) => liveness === "alive" && connected.has(node))
+      .map(({ node }) => node).sort().slice(0, runtime.hasLostVote ? Infinity : MOST_ASKED);
+  }
+
+  async #reports(asked: readonly NodeId[]): Promise<Facts["reports"]> {
+    const answers = await Promise.all(
+      asked.map((node) =>
+        this.self.context.ref<OperatorActorProtocol>({ node, actor: "operator" }).ask("summary", {}, REPORT)
+          .then(({ problems }) => [[node, problems] as const], () => [])
+      ),
+    );
+    return new Map(answers.flat());
+  }
+
+  async #incomplete({ current: { ring }, store }: Seen): Promise<ReadonlySet<number>> {
+    if (store.suspects + store.notWhole === 0) return new Set();
+    const { outdated, losses } = await this.self.replicaStore.ask("listIncomplete", {}, ASK);
+    // Do not report partitions that move in a membership change: they are incomplete only until they are copied.
+    const moving = new Set(ring.change?.motions.map(({ partition }) => partition));
+    const lost = losses.map(({ partition }) => partition).filter((one) => !moving.has(one));
+    return new Set([...outdated, ...lost]);
+  }
+
+  #factsOf(
+    { current: { ring, isFenced }, store, hints, coordinator, news, links, runtime }: Seen,
+    incomplete: ReadonlySet<number>,
+    reports: Facts["reports"],
+  ): Omit<Facts, "settings"> {
+    const { options, candidacy } = this.self;
+    const { node, member, directory, quorum, seeds, budget, addresses } = options;
+    const members = addresses.located(ring.members);
+    const { isStopping, refusing, isConfirmed, isMoved, hasLostVote, status } = runtime;
+    const cut = new Set(links.filter(({ connected }) => !connected).map((link) => link.node));
+    const reachOf = (view: MemberView): Reach =>
+      view.liveness === "alive" && cut.has(view.node) ? "unreachable" : view.liveness;
+    const known = candidacy.inDoubtWith === null ? seeds : [candidacy.inDoubtWith];
+    return {
+      node,
+      address: member.address,
+      directory,
+      flags: options.flags,
+      ring: members === ring.members ? ring : { ...ring, members },
+      quorum,
+      reach: new Map(news.filter((view) => view.node !== node).map((view) => [view.node, reachOf(view)])),
+      notReachedBy: runtime.notReachedBy,
+      isStopping,
+      asks: candidacy.misplaced !== null
+        ? { seeds: [], refusal: candidacy.misplaced }
+        : candidacy.isJoining && known.length > 0
+        ? { seeds: known, refusal: candidacy.refusal }
+        : null,
+      isFenced,
+      isConfirmed,
+      isMoved,
+      hasLostVote,
+      reports,
+      refusing: { store: store.engine.refusing, others: refusing ?? hints.refusing },
+      space: status.space,
+      storeBytes: store.engine.diskBytes,
+      certificates: status.certificates,
+      wallMs: this.self.context.environment.clock.wall(),
+      damagedFiles: store.engine.damagedFiles,
+      incomplete,
+      hints: hints.targets,
+      clockAheadMs: status.clockAheadMs,
+      seeds,
+      isPaused: budget.status().isPaused,
+      requests: since(this.#counts[0], countsOf(coordinator)),
+    };
+  }
+}
+
+function countsOf({ gets, puts, failures }: CoordinatorStatus): Counts {
+  return { answered: gets + puts, failed: failures };
+}
+
+/** Counts the requests between two checks. If the coordinator restarted in between, counts those since its restart. */
+function since(before: Counts, now: Counts): Counts {
+  if (now.answered < before.answered) return since(NO_REQUESTS, now);
+  const failed = CLUSTER_FAILURES.map((code) => [code, (now.failed[code] ?? 0) - (before.failed[code] ?? 0)]);
+  return { answered: now.answered - before.answered, failed: Object.fromEntries(failed) };
+}

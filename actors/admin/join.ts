@@ -1,0 +1,276 @@
+/** Joining a cluster, on the side of the joining node. Only a node without data can join. */
+
+import type { NodeId } from "../dynamo/object/ids.ts";
+import { HASH_NAME, type Ring } from "../dynamo/ring/ring.ts";
+import { PHASE_MS } from "../membership/vote.ts";
+import { AskError } from "../runtime/messages.ts";
+import { sleep } from "../../storage/env/sleep.ts";
+import { counted, replaceAt } from "./advice.ts";
+import { CHANGE_MS, currentRing, notEmpty, refusal } from "./moving.ts";
+import { ASK, type Operator, type OperatorOptions } from "./options.ts";
+import type { Refused } from "./problems.ts";
+import { learnAddress } from "./reach.ts";
+import type { ClusterState, JoinOutcome, Planned } from "../messages/operator_protocol.ts";
+
+/** The delay before a node asks again about a join whose outcome is unknown. It doubles up to `AGAIN_MAX_MS`. */
+const AGAIN_MS = 1_000;
+const AGAIN_MAX_MS = 15_000;
+
+/** How often a command checks whether the attempt before it has ended. */
+const TURN_MS = 20;
+
+/**
+ * Joins a cluster on an administrator's command. The node also asks its seeds and other nodes by itself, at any time.
+ * The command waits for the end of such an attempt, and goes before the next one.
+ */
+export async function joinOnCommand(
+  self: Operator,
+  known: string,
+  replaces: NodeId | null,
+  planned: Planned,
+): Promise<JoinOutcome> {
+  const { candidacy, context: { environment: { clock } } } = self;
+  const until = clock.now() + CHANGE_MS;
+  candidacy.waitingCommands++;
+  while ((candidacy.isAsking || candidacy.admitting > 0) && clock.now() < until) await sleep(clock, TURN_MS);
+  candidacy.waitingCommands--;
+  return await attempt(self, known, replaces, planned);
+}
+
+/** Joins a cluster on this node's own initiative. Fails with `busy` if a command or another attempt comes first. */
+export async function join(
+  self: Operator,
+  known: string,
+  replaces: NodeId | null = null,
+): Promise<JoinOutcome> {
+  if (self.candidacy.waitingCommands > 0) return refusal("busy", "a command to join a cluster comes first");
+  return await attempt(self, known, replaces, {});
+}
+
+async function attempt(
+  self: Operator,
+  known: string,
+  replaces: NodeId | null,
+  planned: Planned,
+): Promise<JoinOutcome> {
+  const { options, candidacy } = self;
+  if (known === options.member.address) return refusal("bad-address", `${known} is this node itself`);
+  if (candidacy.isAsking) return refusal("busy", "this node is already asking to join a cluster");
+  if (candidacy.admitting > 0) return refusal("busy", "another node is joining this one; try again");
+  candidacy.isAsking = true;
+  try {
+    const outcome = await joinAlone(self, known, replaces, planned);
+    if (outcome.ok) {
+      candidacy.isSeeking = false;
+      candidacy.misplaced = null;
+    }
+    candidacy.refusal = outcome.ok ? null : { by: known, code: outcome.code, message: outcome.message };
+    return outcome;
+  } finally {
+    candidacy.isAsking = false;
+    // If the outcome of the join is unknown, ask the cluster again later. Until then, client writes stay refused.
+    if (candidacy.inDoubtWith !== null) planToAsk(self);
+    if (!candidacy.isJoining) self.ringManager.tell("refence", {});
+  }
+}
+
+async function joinAlone(self: Operator, known: string, replaces: NodeId | null, planned: Planned) {
+  const { options, candidacy } = self;
+  const ring = await currentRing(self);
+  const { inDoubtWith } = candidacy;
+  if (ring.members.length > 1) {
+    if (inDoubtWith !== null) await settle(self);
+    return await alreadyJoined(options, ring, known, replaces);
+  }
+  if (inDoubtWith !== null && inDoubtWith !== known && !await endsDoubt(options, known, inDoubtWith)) {
+    const message = `this node may have joined the cluster of ${inDoubtWith}; join that one again first`;
+    return refusal(IN_DOUBT, message);
+  }
+  const asked = replaces === null ? known : `${known} ${replaces}`;
+  const isKept = await options.asked.save(asked).then(() => true, () => false);
+  if (!isKept) return refusal("disk", "this node cannot save the address of the cluster; see its log");
+  candidacy.inDoubtWith = known;
+  candidacy.replaces = replaces;
+  const outcome = await ask(self, ring, known, replaces, planned);
+  // The outcome can be unknown even after a refusal: the members may still be voting on an earlier join request.
+  const isOpen = !outcome.ok &&
+    (outcome.code === IN_DOUBT || inDoubtWith !== null && !DECIDES.has(outcome.code));
+  if (!isOpen) await settle(self);
+  return outcome;
+}
+
+async function settle({ options, candidacy }: Operator): Promise<void> {
+  candidacy.inDoubtWith = null;
+  await options.asked.save(null).catch(() => {}); // if this fails, the node asks to join once more after its next start
+}
+
+/** Error code: the cluster may have admitted this node, but this node got no answer or cannot save the new ring. */
+const IN_DOUBT = "in-doubt";
+
+/** Error codes that prove that a join has failed for good, including all earlier attempts. */
+const DECIDES: ReadonlySet<string> = new Set(["mismatch", "has-data", "removed", "already-joined"]);
+
+export async function askAgain(self: Operator, waitMs: number): Promise<void> {
+  const { context, candidacy } = self;
+  const { inDoubtWith: known, isAsking } = candidacy;
+  if (known !== null && !isAsking) {
+    try {
+      const outcome = await join(self, known, candidacy.replaces);
+      if (outcome.ok) context.log.info("a request to join has succeeded", { known, epoch: outcome.epoch });
+      else context.log.info("a request to join has not succeeded yet", { known, why: outcome.message });
+    } catch (error) {
+      if (!(error instanceof AskError)) throw error; // AskError: one of this node's own actors is restarting
+    }
+  }
+  candidacy.timers.delete("askAgain");
+  if (candidacy.inDoubtWith !== null) planToAsk(self, Math.min(2 * waitMs, AGAIN_MAX_MS));
+}
+
+/** Whether the cluster at `known` lists this node, or the node at `asked`, which has left a join request open. */
+async function endsDoubt({ others, node }: OperatorOptions, known: string, asked: string): Promise<boolean> {
+  const answer = await others.ask(known, "clusterState", {}, ASK.timeoutMs);
+  return answer.ok && answer.reply.members.some(({ id, address }) => id === node || address === asked);
+}
+
+/**
+ * Called when this node is alone in its cluster, and a node of another cluster has connected to it. If the ring of the
+ * other cluster lists this node as a member, this node moves to that cluster. If that ring lists another node at this
+ * node's address, this node may have been started with the wrong data directory. Then it refuses client writes.
+ */
+export async function rejoin(self: Operator, known: string): Promise<void> {
+  const { options, context, candidacy } = self;
+  if (candidacy.isAsking || candidacy.admitting > 0 || candidacy.waitingCommands > 0) return;
+  candidacy.isAsking = true; // only one attempt at a time
+  let state: ClusterState | null;
+  let ring: Ring;
+  try {
+    const answer = await options.others.ask(known, "clusterState", {}, ASK.timeoutMs);
+    state = answer.ok ? answer.reply : null;
+    ring = await currentRing(self);
+  } finally {
+    candidacy.isAsking = false;
+  }
+  if (ring.members.length > 1) return;
+  if (state === null || state.members.every(({ id }) => id !== options.node)) {
+    if (candidacy.isSeeking) return; // this node already refuses client writes
+    return checkPlace(self, known, state);
+  }
+  const outcome = await join(self, known, candidacy.replaces);
+  if (outcome.ok) {
+    const { epoch } = outcome;
+    return context.log.warn("this node is a member of another cluster, and moves there", { known, epoch });
+  }
+  const { code, message: why } = outcome;
+  if (code === "busy") return; // the members connect again, which starts another attempt
+  const message =
+    `this node refuses writes: it is a member of the cluster at ${known}, but cannot move there: ${why}`;
+  refuseWrites(self, { by: known, code, message });
+}
+
+/**
+ * A node refuses writes if a cluster lists another member at the node's address, for example because the node was
+ * started with the wrong directory. At this interval, the node checks whether that member was removed or replaced.
+ */
+const LOOK_AGAIN_MS = 15_000;
+
+/**
+ * Makes this node refuse client writes if its address belongs to a member of another cluster. `state` describes that
+ * cluster, as reported by the node at the address `known`.
+ */
+function checkPlace(self: Operator, known: string, state: ClusterState | null): void {
+  const { options: { member: { address }, directory }, candidacy } = self;
+  const isTaken = state?.members.some((one) => one.address === address) ?? candidacy.misplaced !== null;
+  if (!isTaken) {
+    if (candidacy.misplaced?.by === known) candidacy.misplaced = null;
+    return;
+  }
+  const message =
+    `this node refuses writes: it is in no cluster, but its address ${address} belongs to a member of the cluster ` +
+    `at ${known}. Is ${directory} the wrong directory? Start this node with --storage-path DIR. Has that member ` +
+    `lost its data? Type: ${replaceAt(address, address, known, "").command}`;
+  refuseWrites(self, { by: known, code: "address-taken", message });
+}
+
+function refuseWrites(self: Operator, reason: Refused): void {
+  const { context, candidacy } = self;
+  if (candidacy.misplaced === null) context.log.error(reason.message);
+  candidacy.misplaced ??= reason;
+  planToLook(self);
+}
+
+export async function lookAgain(self: Operator): Promise<void> {
+  const { candidacy } = self;
+  candidacy.timers.delete("lookAgain");
+  try {
+    if (candidacy.misplaced !== null) await rejoin(self, candidacy.misplaced.by);
+  } finally {
+    if (candidacy.misplaced !== null) planToLook(self);
+  }
+}
+
+function planToLook({ context, candidacy: { timers } }: Operator): void {
+  if (!timers.has("lookAgain")) context.after(LOOK_AGAIN_MS, "lookAgain", {});
+  timers.add("lookAgain");
+}
+
+export function planToAsk({ context, candidacy: { timers } }: Operator, waitMs = AGAIN_MS): void {
+  if (!timers.has("askAgain")) context.after(waitMs, "askAgain", { waitMs });
+  timers.add("askAgain");
+}
+
+async function ask(
+  self: Operator,
+  { cluster, partitions, n }: Ring,
+  known: string,
+  replaces: NodeId | null,
+  planned: Planned,
+): Promise<JoinOutcome> {
+  const { options, replicaStore, ringManager, candidacy: { claim } } = self;
+  const { member, directory, others, conflicts, collection, addresses } = options;
+  // Only an empty node can join. If the store is empty, make it refuse client writes, so that it stays empty.
+  const { holdsData } = await replicaStore.ask("fence", { raised: true, ifEmpty: true }, ASK);
+  if (holdsData) {
+    const { engine } = await replicaStore.ask("describe", {}, ASK);
+    return refusal("has-data", notEmpty(member.address, counted(engine.keys, "key"), directory, known));
+  }
+  const candidate = {
+    ...{ member, cluster, partitions, n, hash: HASH_NAME, holdsData, conflicts, ...planned },
+    ...(replaces !== null && { replaces }),
+    ...(claim !== null && { isFirst: claim.isFirst }),
+  };
+  const answer = await others.ask(known, "admit", candidate, CHANGE_MS + PHASE_MS);
+  const admitted = answer.ok ? answer.reply : answer;
+  if (!admitted.ok) {
+    const isOpen = admitted.code === "timeout" || admitted.code === "no-agreement";
+    return isOpen ? refusal(IN_DOUBT, `${known} has not answered; this node asks it again`) : admitted;
+  }
+  const installed = await ringManager.ask("install", { ring: admitted.ring }, ASK);
+  if (!installed.ok) {
+    const message = `${known} has admitted this node, which cannot move there: ${installed.message}`;
+    return refusal(IN_DOUBT, message);
+  }
+  collection.learnFrom(admitted.collection);
+  const joined = await currentRing(self);
+  return { ok: true, epoch: joined.epoch, members: addresses.located(joined.members) };
+}
+
+async function alreadyJoined(
+  { node, others, addresses }: OperatorOptions,
+  { clusterId, epoch, members, change, removed }: Ring,
+  known: string,
+  replaces: NodeId | null,
+): Promise<JoinOutcome> {
+  const answer = await others.ask(known, "clusterState", {}, ASK.timeoutMs);
+  if (!answer.ok) return answer;
+  if (answer.reply.clusterId !== clusterId) {
+    return refusal("already-joined", `this node is one of ${members.length} members of another cluster`);
+  }
+  const isReplacing = change?.joining === node && change.leaving === replaces;
+  if (replaces !== null && !isReplacing && !removed.includes(replaces)) {
+    return refusal("already-member", "this node is a member already; only an empty one can replace a member");
+  }
+  // The ring may list an outdated address for the member at `known`. Ask that member for its id, to update the entry.
+  const found = await others.identify(known).catch(() => null);
+  if (found !== null) await learnAddress({ others, addresses }, found);
+  return { ok: true, epoch, members: addresses.located(members) };
+}

@@ -1,0 +1,118 @@
+/**
+ * The operator answers people's questions about the node, and carries out their commands. Its handlers run at the same
+ * time, so it can answer `status` while a join is under way. It may wait for all other actors of the node: this causes
+ * no deadlock, because only client connections wait for the operator.
+ */
+
+import type { AccessProtocol } from "../messages/access_protocol.ts";
+import type { KeyListerProtocol } from "../messages/listing_protocol.ts";
+import { storedKeyOf } from "../dynamo/object/stored_key.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import type { ActorSpec } from "../runtime/actor.ts";
+import { cached, periodic } from "../runtime/periodic.ts";
+import { AskError } from "../runtime/messages.ts";
+import { admit } from "./admit.ts";
+import { Backups } from "./backups.ts";
+import { Health, LOOK_MS } from "./health.ts";
+import { askAgain, joinOnCommand, lookAgain, planToAsk, rejoin } from "./join.ts";
+import {
+  cancel,
+  currentRing,
+  forceRemove,
+  inquire,
+  leave,
+  ownSettings,
+  preview,
+  rebalance,
+} from "./moving.ts";
+import { ASK, Candidacy, type Operator, type OperatorOptions } from "./options.ts";
+import { Reports } from "../messages/overview.ts";
+import type { OperatorActorProtocol } from "../messages/operator_protocol.ts";
+import { probe } from "./reach.ts";
+import { restoreVotes } from "./restore_votes.ts";
+import { Seeds } from "./seeds.ts";
+import * as views from "./views.ts";
+
+/** A long timeout: changing a user account takes two requests to each member, and password hashing is slow. */
+const CHANGE_USER = { timeoutMs: 10_000 };
+
+export function operator(options: OperatorOptions): ActorSpec<OperatorActorProtocol> {
+  return {
+    name: "operator",
+    reentrant: true,
+    async start(context) {
+      const backups = new Backups(options.backUp, context.environment.random);
+      const candidacy = new Candidacy(options.asked.load(), options.seeds.length > 0);
+      const self: Operator = {
+        options,
+        context,
+        candidacy,
+        replicaStore: context.ref("replica_store"),
+        ringManager: context.ref("ring_manager"),
+      };
+      const health = new Health(self);
+      if (candidacy.inDoubtWith !== null) {
+        await self.replicaStore.ask("fence", { raised: true, ifEmpty: true }, ASK);
+        planToAsk(self);
+      } else {
+        // If this actor crashed during a join, the replica store may still refuse writes. Let it accept them again.
+        self.ringManager.tell("refence", {});
+      }
+      options.setRefusing(
+        () => candidacy.whyApart() ?? (candidacy.isJoining ? "this node has not joined a cluster" : null),
+        () => candidacy.whyApart(),
+      );
+      const seeds = new Seeds(self);
+      const reports = new Reports();
+      const { clock } = context.environment;
+      const lister = context.ref<KeyListerProtocol>("key_lister");
+      // Ignore a failed request to a local actor, which may be restarting or busy. The next health check retries.
+      const watch = () =>
+        health.watch().catch((error) => {
+          if (!(error instanceof AskError)) throw error;
+        });
+      return {
+        status: () => views.status(self, health),
+        health: async () => (await health.look({ asksOthers: true })).verdict,
+        clusterState: async () => views.clusterState(self, await currentRing(self)),
+        overview: cached(clock, views.FRESH_MS, () => views.overview(self, reports)),
+        ring: () => views.ringView(self),
+        partitions: () => views.partitionsView(self),
+        explain: ({ key, timeoutMs }) => views.explain(self, storedKeyOf(key), timeoutMs),
+        join: ({ known, ...planned }) => joinOnCommand(self, known, null, planned),
+        replace: ({ known, old, ...planned }) => joinOnCommand(self, known, old, planned),
+        leave: (planned) => leave(self, planned),
+        forceRemove: ({ id, alive = false, ...planned }) => forceRemove(self, id, alive, planned),
+        rebalance: (planned) => rebalance(self, planned),
+        settings: () => ownSettings(options),
+        cancel: () => cancel(self),
+        restoreVotes: () => restoreVotes(self),
+        preview: (request) => preview(self, request),
+        admit: (candidate) => admit(self, candidate),
+        backup: ({ directory }) => backups.begin(directory),
+        backupProgress: ({ number }) => backups.progress(number),
+        background: ({ set }) => {
+          if (set !== null) options.budget.set(set);
+          return options.budget.status();
+        },
+        trace: ({ id }) => context.tracer.spansOf(id),
+        items: (request) => lister.ask("items", request, { timeoutMs: LIMITS.deadlineMs }),
+        keys: (request) => lister.ask("list", request, { timeoutMs: LIMITS.deadlineMs }),
+        users: () => options.access.describe(clock.now()),
+        changeUser: (change) =>
+          context.ref<AccessProtocol>("access").ask("change", change, CHANGE_USER).catch((error) => {
+            if (!(error instanceof AskError)) throw error;
+            return { ok: false, code: error.code, message: "the change may have been made", definite: false };
+          }),
+        summary: cached(clock, views.FRESH_MS, () => views.summary(self, health)),
+        probe: (node) => probe(options.others, node),
+        inquire: () => inquire(self),
+        contacted: ({ known }) => rejoin(self, known),
+        lookAgain: () => lookAgain(self),
+        askAgain: ({ waitMs }) => askAgain(self, waitMs),
+        seek: ({ waitMs }) => seeds.seek(waitMs),
+        look: periodic(context, "look", watch, () => LOOK_MS),
+      };
+    },
+  };
+}

@@ -1,0 +1,152 @@
+/** The options of the operator, and the state of this node's attempts to join a cluster. */
+
+import type { Access } from "./access.ts";
+import type { Addresses, Announcement } from "../dynamo/gossip/addresses.ts";
+import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import type { Budget } from "../runtime/budget.ts";
+import type { Collection } from "../dynamo/recovery/gc_rounds.ts";
+import type { ReplicaStoreProtocol } from "../messages/store_protocol.ts";
+import type { Member } from "../dynamo/ring/ring.ts";
+import type { ActorContext } from "../runtime/actor.ts";
+import type { AskKind, Body, Ref, Reply } from "../runtime/messages.ts";
+import type { ProcessFigures } from "../../storage/env/real/process.ts";
+import type { BackUp } from "./backups.ts";
+import type { Facts, Refused } from "./problems.ts";
+import type { RingManagerProtocol } from "../messages/ring_protocol.ts";
+import type { Refusal } from "../dynamo/ring/refusal.ts";
+import type { NodeStatus, OperatorActorProtocol, OperatorProtocol } from "../messages/operator_protocol.ts";
+
+export interface OperatorOptions {
+  readonly node: NodeId;
+  readonly version: string;
+  readonly conflicts: ConflictPolicy;
+  readonly collection: Pick<Collection, "report" | "learnFrom">;
+  readonly quorum: Facts["quorum"];
+  readonly member: Member;
+  readonly directory: string;
+  readonly flags: Facts["flags"];
+  readonly dashboard: string | null;
+  readonly addresses: Pick<Addresses, "of" | "located" | "onIntroduced">;
+  readonly seeds: readonly string[];
+  /**
+   * Saves and loads this node's pending join request, as the address of the node that was asked; null if there is none.
+   * A request to replace a member is saved as `<address> <member id>`.
+   */
+  readonly asked: { load(): string | null; save(known: string | null): Promise<void> };
+  readonly others: OtherNodes;
+  readonly backUp: BackUp;
+  readonly access: Pick<Access, "describe">;
+  readonly budget: Pick<Budget, "set" | "status">;
+  runtime(): RuntimeFigures;
+  /** The processor time and the memory that this process uses; null for a simulated node. */
+  process(): ProcessFigures | null;
+  /** Sets two callbacks: why the node cannot serve keys, and why it refuses writes. Null means no such reason. */
+  setRefusing(refusing: () => string | null, refusingWrites: () => string | null): void;
+}
+
+/** Sends requests to nodes that may not be members of this node's cluster. */
+export interface OtherNodes {
+  /** Sends a request. If no answer comes, fails with `unreachable` (not executed) or `timeout` (maybe executed). */
+  ask<K extends AskKind<OperatorProtocol>>(
+    address: string,
+    kind: K,
+    body: Body<OperatorProtocol, K>,
+    timeoutMs: number,
+  ): Promise<{ readonly ok: true; readonly reply: Reply<OperatorProtocol, K> } | Refusal>;
+  identify(address: string): Promise<Announcement & { readonly clusterId: string }>;
+}
+
+type RuntimeStatus =
+  | "uptimeMs"
+  | "votes"
+  | "clockAheadMs"
+  | "openHttp"
+  | "certificates"
+  | "space"
+  | "traces"
+  | "messages"
+  | "actors";
+
+export interface RuntimeFigures
+  extends Pick<Facts, "isStopping" | "notReachedBy" | "isConfirmed" | "isMoved" | "hasLostVote"> {
+  readonly status: Pick<NodeStatus, RuntimeStatus>;
+  /**
+   * Why the node does not serve normally: `draining` (it is stopping), `moved: …` (its data directory was moved or
+   * restored), or the text of `refusing`. Null if the node serves normally.
+   */
+  readonly condition: string | null;
+  readonly refusing: string | null;
+}
+
+export interface Operator {
+  readonly options: OperatorOptions;
+  readonly context: ActorContext<OperatorActorProtocol>;
+  readonly candidacy: Candidacy;
+  readonly replicaStore: Ref<ReplicaStoreProtocol>;
+  readonly ringManager: Ref<RingManagerProtocol>;
+}
+
+export const ASK = { timeoutMs: 5_000 };
+
+export interface Link {
+  readonly node: NodeId;
+  readonly connected: boolean;
+}
+
+export type LinksProtocol = { describe: [Record<never, never>, readonly Link[]] };
+
+/** The state of this node's attempts to join another cluster. During an attempt, no node can join this one. */
+export class Candidacy {
+  isAsking = false;
+  /** How many commands of administrators wait for an attempt to end. Meanwhile the node begins no attempt itself. */
+  waitingCommands = 0;
+  /** How many join requests of other nodes this node is handling. While any is open, it joins no cluster itself. */
+  admitting = 0;
+  /** The address to which this node sent a join request whose outcome is still unknown; else null. Saved on disk. */
+  inDoubtWith: string | null;
+  /** The id of the member whose place this node has asked to take; null for an ordinary join. Saved on disk. */
+  replaces: NodeId | null;
+  /** This node's rank in case two new nodes try to join each other. Null if it holds data or does not use seeds. */
+  claim: Claim | null = null;
+  /** Whether this node has promised, in its current search for a cluster, to join another new node. */
+  hasGivenWay = false;
+  refusal: Refused | null = null;
+  /** Why client writes are refused. Set if this node runs alone while another cluster lists its id or address. */
+  misplaced: Refused | null = null;
+  /** The timers that are set: `askAgain` repeats a join request, `lookAgain` checks if this node's address is taken. */
+  readonly timers = new Set<"askAgain" | "lookAgain">();
+
+  /** `asked` is the saved join request, or null. `isSeeking` is true until the node joins or creates a cluster. */
+  constructor(asked: string | null, public isSeeking: boolean) {
+    const [inDoubtWith = null, replaces = null] = asked?.split(" ") ?? [];
+    this.inDoubtWith = inDoubtWith;
+    this.replaces = replaces;
+  }
+
+  /** Whether this node tries to join a cluster, or does not know the outcome of an attempt. */
+  get isJoining(): boolean {
+    return this.isAsking || this.inDoubtWith !== null || this.isSeeking;
+  }
+
+  /** Returns a reason to refuse client writes: this node runs alone, but belongs in another cluster. Else null. */
+  whyApart(): string | null {
+    if (this.misplaced !== null) return this.misplaced.message;
+    if (!this.isSeeking || this.refusal?.code !== "has-data") return null;
+    return `the cluster at ${this.refusal.by} refuses this node: ${this.refusal.message}`;
+  }
+}
+
+/** A node's rank when two new nodes ask to join each other. It decides which one founds the cluster (`seeds.ts`). */
+export interface Claim {
+  readonly node: NodeId;
+  readonly isFirst: boolean;
+}
+
+/** Breaks the tie when two new nodes try to join each other. True if `a` founds the cluster and `b` joins it. */
+export function goesFirst(a: Claim, b: Claim): boolean {
+  return a.isFirst === b.isFirst ? a.node < b.node : a.isFirst;
+}
+
+/** Error code when two new nodes try to join each other: the receiver refuses, and will join the sender instead. */
+export const AFTER_YOU = "after-you";

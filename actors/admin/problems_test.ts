@@ -1,0 +1,174 @@
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
+import { findProblems } from "./problems.ts";
+import { CASES, MEMBERS, RING, WELL } from "./testing/facts.ts";
+import { Memory } from "../messages/verdict.ts";
+
+Deno.test("problems: none are found in a healthy cluster", () => {
+  assertEquals(findProblems(WELL), []);
+});
+
+for (const [codes, change] of CASES) {
+  const names = Object.keys(change).join(", ");
+  Deno.test(`problems: if the node's state has unhealthy values in the fields ${names}, the reported problems are ${codes.join(", ")}`, () => {
+    const found = findProblems({ ...WELL, ...change });
+    assertEquals(found.map(({ code }) => code), codes);
+    for (const { help, message } of found) {
+      assert(help.length > 0, `nothing helps where ${message}`);
+      assert(!/undefined|null|NaN/.test(message + JSON.stringify(help)), message);
+    }
+  });
+}
+
+Deno.test("problems: with two of three replicas down and a sloppy quorum, only reads are reported as failing", () => {
+  const fourth = { ...MEMBERS[0]!, id: "4".repeat(32), address: "127.0.0.1:3004" };
+  const ring = { ...RING, members: [...MEMBERS, fourth] };
+  const reach = new Map([[MEMBERS[1]!.id, "down"], [MEMBERS[2]!.id, "down"], [fourth.id, "alive"]] as const);
+  const [worst] = findProblems({ ...WELL, ring, reach });
+  assertEquals(worst?.message, "no key can be read: too few replicas can serve");
+  const [strict] = findProblems({ ...WELL, ring, reach, quorum: { r: 2, w: 2, sloppy: false } });
+  assertEquals(strict?.message, "no key can be read or written: too few replicas can serve");
+});
+
+Deno.test("problems: the suggested command to add a node uses a port that no member and no seed uses", () => {
+  const ring = { ...RING, members: MEMBERS.slice(0, 1), owners: RING.owners.map(() => [0]) };
+  for (const [seed, port] of [["localhost:3002", 3003], ["localhost:65535", 65_534]] as const) {
+    const [few] = findProblems({ ...WELL, ring, reach: new Map(), seeds: ["localhost:3001", seed] });
+    assertEquals(few?.message, "only 1 copy of each key is kept instead of 3: the cluster has 1 member");
+    assertEquals(few?.help[0]?.command, `denamo server -p ${port} --seeds 127.0.0.1:3001 --zone z`);
+  }
+});
+
+Deno.test("problems: if a node cannot join because a member has the same address, the first advice is to use another data directory", () => {
+  const refusal = { by: "127.0.0.1:3002", code: "address-taken", message: "" };
+  const [taken] = findProblems({ ...WELL, asks: { seeds: [], refusal } });
+  assertEquals(taken?.help.map(({ command }) => command), [
+    "denamo server -p 3001 --seeds 127.0.0.1:3002 --storage-path DIR",
+    "denamo replace 127.0.0.1:3001 -p 3001 --known-cluster-node 127.0.0.1:3002",
+  ]);
+});
+
+Deno.test("problems: if this node's cluster name is wrong, the suggested command contains the correct name", () => {
+  const refusal = {
+    by: "127.0.0.1:3002",
+    code: "mismatch",
+    message: "a in the cluster, b here; use --cluster a",
+  };
+  const [differs] = findProblems({ ...WELL, asks: { seeds: [], refusal } });
+  const commands = differs?.help.map(({ command }) => command);
+  assertEquals(commands, ["denamo server -p 3001 --seeds 127.0.0.1:3002 --cluster a"]);
+});
+
+Deno.test("problems: if a member is down, the advice covers a short absence, a lost disk and a lost machine", () => {
+  const [down] = findProblems({ ...WELL, reach: new Map([[MEMBERS[2]!.id, "down"]]) });
+  assertEquals(down?.help.map(({ command }) => command), [
+    "denamo health -p 3003",
+    "denamo server -p 3003 --seeds 127.0.0.1:3001 --zone z",
+    "denamo replace 127.0.0.1:3003 -p 3003 --known-cluster-node 127.0.0.1:3001",
+    "denamo force-remove 127.0.0.1:3003 -p 3001",
+  ]);
+});
+
+Deno.test("problems: while a lost member is replaced, the advice is to wait, and not to start or remove it", () => {
+  const { id } = MEMBERS[2]!;
+  const change = { since: RING.epoch, joining: null, leaving: id, gone: [id], motions: [] };
+  const found = findProblems({ ...WELL, ring: { ...RING, change }, reach: new Map([[id, "down"]]) });
+  const [replaced] = found.filter(({ code }) => code === "member-down");
+  assert(replaced?.message.includes("is being replaced"));
+  assertEquals(replaced?.help.map(({ command }) => command), ["denamo watch -p 3001"]);
+});
+
+Deno.test("problems: copies that share a zone although another zone has none are reported", () => {
+  const members = [...MEMBERS, { ...MEMBERS[0]!, id: "4".repeat(32), address: "127.0.0.1:3004", zone: "y" }];
+  const ring = { ...RING, members, owners: [[0, 1, 3], ...RING.owners.slice(1)] };
+  assertEquals(findProblems({ ...WELL, ring }).map(({ message }) => message), [
+    "the copies of 3 of 4 partitions are in fewer zones than they could be",
+  ]);
+});
+
+Deno.test("health report: it shows how long each problem has lasted, and omits a problem such as an unreachable member for the first seconds", () => {
+  const memory = new Memory();
+  const down = findProblems({ ...WELL, reach: new Map([[MEMBERS[2]!.id, "down"]]) });
+  const cut = findProblems({ ...WELL, reach: new Map([[MEMBERS[2]!.id, "unreachable"]]) });
+  const ages = (found: typeof down, nowMs: number) =>
+    memory.verdictFor(found, nowMs).problems.map(({ forMs }) => forMs);
+  assertEquals([ages(down, 1_000), ages(down, 61_000)], [[0], [60_000]]);
+  assertEquals(memory.verdictFor([], 62_000), { severity: "healthy", problems: [] });
+  assertEquals(ages(down, 63_000), [0]);
+  assertEquals([ages(cut, 70_000), ages(cut, 74_000), ages(cut, 76_000)], [[], [], [6_000]]);
+});
+
+Deno.test("problems: a disk is reported below 15 % of free space, unless the store has ample room on it", () => {
+  const codes = (free: number, total: number, store: number) => {
+    const space = { freeBytes: free * 2 ** 30, totalBytes: total * 2 ** 30 };
+    return findProblems({ ...WELL, space, storeBytes: store * 2 ** 30 }).map(({ code }) => code).join();
+  };
+  assertEquals([codes(1.6, 10, 8), codes(1.4, 10, 8), codes(140, 1000, 800)], ["", "disk-low", "disk-low"]);
+  assertEquals([codes(50, 1000, 1), codes(4, 1000, 1)], ["", "disk-low"]);
+});
+
+Deno.test("problems: the certificate that expires first is reported from 28 days before, and after it has expired", () => {
+  const certificates = [
+    { setting: "http.authority", subject: "CN=root", expiresMs: 0 },
+    ...WELL.certificates,
+  ];
+  const said = (day: number) => findProblems({ ...WELL, certificates, wallMs: day * 86_400_000 })[0]?.message;
+  const name = 'the certificate "CN=root" in http.authority';
+  assertEquals([-29, -27, -0.5, 0.5].map(said), [
+    undefined,
+    `${name} expires in 27 days`,
+    `${name} expires in less than a day`,
+    `${name} has expired`,
+  ]);
+});
+
+/** A cluster on three machines, set up as in `cli/RUNNING.md`. */
+const APART = {
+  ...WELL,
+  address: "node1.example:3001",
+  ring: {
+    ...RING,
+    members: MEMBERS.map((member, at) => ({
+      ...member,
+      address: `node${at + 1}.example:3001`,
+      zone: `r${at + 1}`,
+    })),
+  },
+  settings: new Map(),
+  flags: {
+    "host": "0.0.0.0",
+    "secret-path": "/etc/my secret",
+    "advertise": "node1.example:3001",
+    "zone": "r1",
+    "partitions": "4",
+    "storage-path": "/data",
+    "http-port": "9001",
+  },
+};
+
+Deno.test("problems: the command for a lost member has its address and zone, the secret, and the cluster's settings", () => {
+  const [down] = findProblems({ ...APART, reach: new Map([[MEMBERS[2]!.id, "down"]]) });
+  const { purpose, command } = down!.help[1]!;
+  assert(purpose.includes("on node3.example"), purpose);
+  assertEquals(
+    command,
+    "denamo server -p 3001 --host 0.0.0.0 --advertise node3.example:3001 --seeds node1.example:3001 " +
+      "--secret-path '/etc/my secret' --partitions 4 --zone r3 --storage-path /data",
+  );
+});
+
+Deno.test("problems: the command that corrects N keeps the node's other settings, and lowers R and W", () => {
+  const refusal = { by: "node2.example:3001", code: "mismatch", message: "start it with --quorum-n 1" };
+  const [differs] = findProblems({ ...APART, asks: { seeds: [], refusal } });
+  const { command } = differs!.help[0]!;
+  assert(command.endsWith("--http-port 9001 --quorum-n 1 --quorum-r 1 --quorum-w 1"), command);
+  assert(command.includes("--advertise node1.example:3001"), command);
+});
+
+Deno.test("problems: a command that works on one machine only names that machine, and quotes its directory", () => {
+  const refusing = { store: "full: no space left", others: null };
+  const { help } = findProblems({ ...APART, directory: "/my data", refusing }).find(({ code }) =>
+    code === "disk-full"
+  )!;
+  const { purpose, command } = help.find(({ command }) => command.startsWith("df "))!;
+  assertEquals([purpose.split(",")[0], command], ["on node1.example", "df -h '/my data'"]);
+});

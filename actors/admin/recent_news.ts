@@ -1,0 +1,106 @@
+/** Remembers a cluster's recent measurements and events, for the dashboard and `denamo watch`. */
+
+import { messageOf, type Overview, type ReportedProblem, type Sample } from "../messages/overview.ts";
+
+export interface News {
+  /** When the event happened, by the wall clock, in milliseconds since the Unix epoch. */
+  readonly atMs: number;
+  /** `membership`: a join or leave. `member`: a member fails, returns or restarts. `problem`: any other problem. */
+  readonly kind: "membership" | "member" | "problem";
+  /** True for a good event, false for a bad one; null if the event is neither. */
+  readonly isGood: boolean | null;
+  readonly text: string;
+}
+
+const MOST_NEWS = 500;
+
+/** A cluster's recent measurements (such as request rates) and events (such as a join): two lists, oldest first. */
+export class History {
+  readonly samples: Sample[] = [];
+  readonly news: News[] = [];
+  #last: Overview | null = null;
+
+  constructor(readonly mostSamples: number) {}
+
+  add(overview: Overview): readonly News[] {
+    const news = this.#last === null ? [] : changesBetween(this.#last, overview);
+    append(this.samples, [overview.sample], this.mostSamples);
+    append(this.news, news, MOST_NEWS);
+    this.#last = overview;
+    return news;
+  }
+}
+
+function append<T>(list: T[], more: readonly T[], most: number): void {
+  list.push(...more);
+  // Removing the first entries of an array shifts all other entries. So trim the list rarely, by many entries at once.
+  if (list.length > 1.1 * most) list.splice(0, list.length - most);
+}
+
+type Found = Omit<News, "atMs">;
+
+function changesBetween(before: Overview, now: Overview): News[] {
+  const { atMs } = now.sample;
+  return [...membership(before, now), ...members(before, now), ...problems(before, now)]
+    .map((news) => ({ atMs, ...news }));
+}
+
+function membership(before: Overview, now: Overview): Found[] {
+  const found: Found[] = [];
+  const tell = (text: string) => void found.push({ kind: "membership", isGood: null, text });
+  const nameOf = (id: string | null) =>
+    [...now.members, ...before.members].find((member) => member.id === id)?.address ?? id;
+  const { change } = now;
+  const isNew = change !== null && change.since !== before.change?.since;
+  if (isNew && change.joining !== null && change.leaving !== null) {
+    tell(`${nameOf(change.joining)} takes the place of ${nameOf(change.leaving)}`);
+  } else if (isNew && change.joining !== null) tell(`${nameOf(change.joining)} joins`);
+  else if (isNew && change.leaving !== null) {
+    tell(`${nameOf(change.leaving)} ${change.isGone ? "is removed" : "leaves"}`);
+  }
+  if (before.change !== null && change === null) {
+    tell(`the membership change is complete: ${now.members.length} members`);
+  } else if (before.change === null && change === null) {
+    for (const { address } of others(now, before)) tell(`${address} is a member now`);
+    for (const { address } of others(before, now)) tell(`${address} is no longer a member`);
+  }
+  return found;
+}
+
+function others(one: Overview, other: Overview): Overview["members"] {
+  const ids = new Set(other.members.map(({ id }) => id));
+  return one.members.filter(({ id }) => !ids.has(id));
+}
+
+function members(before: Overview, now: Overview): Found[] {
+  const earlier = new Map(before.members.map((member) => [member.id, member]));
+  return now.members.flatMap((member): Found[] => {
+    const { id, address, liveness, summary } = member;
+    const old = earlier.get(id);
+    if (old === undefined) return [];
+    if (liveness !== old.liveness) {
+      const isGood = liveness === "alive";
+      const state = isGood ? "is alive again" : liveness === "down" ? "is down" : "does not answer";
+      return [{ kind: "member", isGood, text: `${address} ${state}` }];
+    }
+    const isRestarted = summary !== null && old.summary !== null && summary.uptimeMs < old.summary.uptimeMs;
+    return isRestarted ? [{ kind: "member", isGood: null, text: `${address} was restarted` }] : [];
+  });
+}
+
+function problems(before: Overview, now: Overview): Found[] {
+  const begun = onlyIn(now.problems, before.problems).map((one) => messageOf(one, now));
+  const solved = onlyIn(before.problems, now.problems).map((one) => `solved: ${messageOf(one, before)}`);
+  const tell = (isGood: boolean) => (text: string): Found => ({ kind: "problem", isGood, text });
+  return [...begun.map(tell(false)), ...solved.map(tell(true))];
+}
+
+/** The codes of problems that are not recorded as events, because member and membership events say the same. */
+const KNOWN: readonly string[] = ["member-down", "change-waits"];
+
+/** Returns the problems that are in `some` but not in `others`. Compares by code and member, not by message. */
+function onlyIn(some: readonly ReportedProblem[], others: readonly ReportedProblem[]): ReportedProblem[] {
+  const keyOf = ({ code, member }: ReportedProblem) => `${code} ${member}`;
+  const known = new Set(others.map(keyOf));
+  return some.filter((one) => !KNOWN.includes(one.code) && !known.has(keyOf(one)));
+}

@@ -1,0 +1,169 @@
+/**
+ * Seeds: the addresses in a node's configuration at which it looks for its cluster.
+ *
+ * The problem: nodes that start together must form one cluster, in whatever order they start, and however people write
+ * the addresses. A list of seeds may contain `localhost:3001` or `127.0.0.1:3001`, names that cannot be resolved yet,
+ * or the node's own address. Another node may have the same list in another order.
+ *
+ * The naive attempt: the node whose address is first in the list founds the cluster, and the others join it. But a node
+ * cannot recognise its own address by comparing texts. And three lists in different orders make three clusters.
+ *
+ * The idea: a node asks each seed for its id, and so recognises itself. A node that is the first in its own list founds
+ * the cluster, unless one of the seeds belongs to a cluster already. If two nodes look for their seeds at the same
+ * time, `goesFirst` decides which of them may found a cluster. The other node waits, and then joins it. Each node
+ * accepts connections before it asks its seeds, so at least one of the two finds the other.
+ *
+ * A member that cannot reach another one asks the seeds for their current addresses. So the members find each other
+ * again even if all their addresses have changed.
+ */
+
+import type { Ring } from "../dynamo/ring/ring.ts";
+import { AskError } from "../runtime/messages.ts";
+import { errorMessage } from "../runtime/supervisor.ts";
+import { join } from "./join.ts";
+import { currentRing } from "./moving.ts";
+import { AFTER_YOU, ASK, type LinksProtocol, type Operator } from "./options.ts";
+import type { Refused } from "./problems.ts";
+import { learnAddress } from "./reach.ts";
+
+/** The first delay before a node asks its seeds again. It doubles each time, up to `SEEK_MAX_MS`. */
+const SEEK_MIN_MS = 500;
+const SEEK_MAX_MS = 15_000;
+/** Nodes that start together should form a cluster within this time. After it, a failed join is logged as a warning. */
+const START_MS = 10_000;
+
+const NOT_ITSELF =
+  "this node does not reach itself at this address: correct advertise and host; if they are right, " +
+  "list the node in its own seeds as localhost";
+
+export class Seeds {
+  /** The last log message about the seeds. The same message is not logged twice in a row. */
+  #complaint = "";
+  /** When this node first failed to join a seed's cluster; null if it has joined or founded a cluster. */
+  #apartSinceMs: number | null = null;
+
+  constructor(readonly self: Operator) {
+    if (self.options.seeds.length > 0) self.context.after(0, "seek", { waitMs: SEEK_MIN_MS });
+  }
+
+  /** Contacts the seeds to find the cluster or its members. Schedules the next attempt, at most `waitMs` later. */
+  async seek(waitMs: number): Promise<void> {
+    const { context, candidacy } = this.self;
+    try {
+      const ring = await currentRing(this.self);
+      if (ring.members.length > 1) {
+        this.#stopSeeking();
+        await this.#findMembers(ring);
+      } else {
+        // This node and a seed may each have founded a cluster while they could not reach each other. If the seed's
+        // cluster has several members, try to join it now.
+        candidacy.isSeeking ||= await this.#isApart();
+        if (candidacy.isSeeking) await this.#findCluster();
+      }
+    } catch (error) {
+      // An `AskError` means that a local actor is restarting. Ignore it, because the seeds are asked again later.
+      if (!(error instanceof AskError)) throw error;
+    }
+    const jitter = 0.5 + context.environment.random.next() / 2;
+    context.after(waitMs * jitter, "seek", { waitMs: Math.min(2 * waitMs, SEEK_MAX_MS) });
+  }
+
+  #stopSeeking(): void {
+    const { ringManager, candidacy } = this.self;
+    if (!candidacy.isSeeking) return;
+    candidacy.isSeeking = false;
+    candidacy.refusal = null;
+    this.#apartSinceMs = null;
+    ringManager.tell("refence", {});
+  }
+
+  /** If a member is unreachable, asks each seed for its id and address: a seed may be that member at a new address. */
+  async #findMembers({ clusterId }: Ring): Promise<void> {
+    const { context, options } = this.self;
+    const { seeds, others } = options;
+    const links = await context.ref<LinksProtocol>("peers").ask("describe", {}, ASK);
+    if (links.every(({ connected }) => connected)) return;
+    await Promise.all(seeds.map(async (seed) => {
+      const found = await others.identify(seed).catch(() => null);
+      if (found?.clusterId === clusterId) await learnAddress(options, found);
+    }));
+  }
+
+  /** Tries to join or found a cluster. The node refuses client writes meanwhile, because only empty nodes can join. */
+  async #findCluster(): Promise<void> {
+    const { options: { member: { address }, seeds }, context: { log, environment }, candidacy } = this.self;
+    const objections: Refused[] = [];
+    if (await this.#foundOrJoin(objections)) return;
+    const [first] = objections.toSorted((a, b) => weightOf(b) - weightOf(a));
+    candidacy.refusal = first ?? null;
+    const why = objections.map(({ by, message }) => `${by}: ${message}`);
+    const nowMs = environment.clock.now();
+    this.#apartSinceMs ??= nowMs;
+    const mayPass = first === undefined || weightOf(first) < LASTING;
+    const level = mayPass && nowMs - this.#apartSinceMs < START_MS ? "info" : "warn";
+    const complaint = `${level} ${why}`;
+    if (complaint === this.#complaint) return;
+    this.#complaint = complaint;
+    if (level === "info") {
+      log.info("no seed has admitted this node yet; it tries again", { address, seeds, why });
+    } else log.warn("no seed admits this node, so it refuses writes", { address, seeds, why });
+  }
+
+  /** Joins a seed's cluster or founds a new one. Returns false if neither worked; `objections` then says why. */
+  async #foundOrJoin(objections: Refused[]): Promise<boolean> {
+    const { context, candidacy, replicaStore, options: { node, seeds, others, member } } = this.self;
+    const { holdsData } = await replicaStore.ask("fence", { raised: true, ifEmpty: true }, ASK);
+    const answers = await Promise.all(seeds.map((seed) => others.identify(seed).catch(errorMessage)));
+    const isSelf = (index: number) => {
+      const answer = answers[index]!;
+      // Equal texts prove nothing: the configuration may be a copy of that seed's. So may the data directory.
+      return typeof answer !== "string" && answer.node === node && answer.address === member.address;
+    };
+    const isFirst = isSelf(0);
+    candidacy.hasGivenWay = false;
+    // If two empty nodes try to join each other, `claim` decides which one founds the cluster.
+    candidacy.claim = holdsData ? null : { node, isFirst };
+    let isFree = true;
+    for (const [index, seed] of seeds.entries()) {
+      const answer = answers[index]!;
+      if (isSelf(index)) continue;
+      if (typeof answer === "string") {
+        const message = seed === member.address ? `${NOT_ITSELF} (${answer})` : answer;
+        objections.push({ by: seed, code: "unreachable", message });
+        continue;
+      }
+      if (holdsData && answer.node !== node && !await this.#isCluster(seed)) continue;
+      const outcome = await join(this.self, seed);
+      if (outcome.ok) {
+        context.log.info("joined the cluster of a seed", { known: seed, epoch: outcome.epoch });
+        return true;
+      }
+      if (outcome.code === AFTER_YOU) continue;
+      isFree = false;
+      objections.push({ by: seed, code: outcome.code, message: outcome.message });
+    }
+    const haveAllAnswered = answers.every((answer, index) => isSelf(index) || typeof answer !== "string");
+    const mayFound = isFree && !candidacy.hasGivenWay && (isFirst || haveAllAnswered && !holdsData);
+    if (mayFound) this.#stopSeeking();
+    return mayFound;
+  }
+
+  async #isApart(): Promise<boolean> {
+    const { seeds, member } = this.self.options;
+    const others = seeds.filter((seed) => seed !== member.address);
+    return (await Promise.all(others.map((seed) => this.#isCluster(seed)))).includes(true);
+  }
+
+  async #isCluster(seed: string): Promise<boolean> {
+    const answer = await this.self.options.others.ask(seed, "clusterState", {}, ASK.timeoutMs);
+    return answer.ok && answer.reply.members.length > 1;
+  }
+}
+
+/** The rank that `weightOf` gives to a permanent refusal. The node logs such a refusal as a warning at once. */
+const LASTING = 2;
+
+/** Ranks a seed's reason for not admitting this node. `status` shows only the reason with the highest rank. */
+function weightOf({ code }: Refused): number {
+  return code === "busy" ? 0 : code === "unreachable" ? 1 : LASTING;
+}

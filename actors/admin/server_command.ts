@@ -1,0 +1,129 @@
+/**
+ * Builds the `denamo server` commands of advice. Such a command must work as it stands on the machine that the advice
+ * names. So it has the node's address, the cluster's secret file, and the settings that all members must share.
+ */
+
+import type { Member, Ring } from "../dynamo/ring/ring.ts";
+import { isLoopback, isWildcard } from "../../storage/env/address.ts";
+import { shellWord } from "../../storage/util/shell_word.ts";
+import { machineOf, nextAddress, split } from "./advice.ts";
+import type { Help } from "../messages/verdict.ts";
+
+/** Flags of `denamo server`: the value as a person types it, by the flag's name without dashes. */
+export type ServerFlags = Readonly<Record<string, string>>;
+
+/** The node that gives the advice. `flags` are its settings that differ from the defaults. */
+export interface Adviser {
+  readonly address: string;
+  readonly flags: ServerFlags;
+  readonly ring: Pick<Ring, "members">;
+}
+
+/** The flags that a new node takes over from the adviser. The others concern one machine or one process. */
+const SHARED = /^(secret-path|cluster|partitions|conflicts|quorum-.*|heartbeat-.*|storage-(engine|sync))$/;
+
+/** The flags with which the adviser can be started again. */
+export function ownFlags({ address, flags }: Pick<Adviser, "address" | "flags">): ServerFlags {
+  // The node may have been started with port 0, and its advertised port may be a forwarded one.
+  return { ...flags, port: flags.advertise === undefined ? split(address).port : flags.port ?? "3001" };
+}
+
+/** Returns the command that starts the adviser again with `changes`. It gets `seed` if it has no seeds. */
+export function restartCommand(adviser: Adviser, seed: string, changes: ServerFlags): string {
+  const flags: Record<string, string> = { seeds: seed, ...ownFlags(adviser), ...changes };
+  // A node refuses an R or W that is larger than N. Both are 2 by default.
+  for (const name of ["quorum-r", "quorum-w"]) {
+    if (Number(flags[name] ?? 2) > Number(flags["quorum-n"] ?? Infinity)) flags[name] = flags["quorum-n"]!;
+  }
+  return serverCommand(flags);
+}
+
+/** Advises to start an empty node in the place of `member`, which has lost its disk. */
+export function startInPlaceOf(adviser: Adviser, member: Member): Help {
+  // These ports need the certificate of the member's own machine, which the adviser does not know.
+  const hasPorts = "http-port" in adviser.flags || "resp-port" in adviser.flags;
+  const purpose = `if its disk is lost, start it empty${
+    machineOf(member.address)
+  }, with its usual settings or like this${hasPorts ? " (without HTTP and Redis ports)" : ""}`;
+  return { purpose, command: emptyNodeCommand(adviser, member, { seeds: adviser.address }) };
+}
+
+/**
+ * Advises to start a further node, at a free port of a member's machine: the adviser knows no other machine. With
+ * `joins`, the node joins by itself; otherwise it waits for a command. `purpose` is followed by the machine's name.
+ */
+export function startFurtherNode(
+  adviser: Adviser,
+  seeds: readonly string[],
+  joins: boolean,
+  purpose: string,
+) {
+  const { members } = adviser.ring;
+  const address = nextAddress(adviser.address, members, seeds);
+  const zone = members.find((member) => member.address === adviser.address)?.zone ?? "default";
+  const command = emptyNodeCommand(
+    adviser,
+    { address, zone, weight: 1 },
+    joins ? { seeds: adviser.address } : {},
+  );
+  const elsewhere = isLoopback(split(address).host)
+    ? ""
+    : " (on another machine, use its name and zone instead)";
+  return { address, help: { purpose: purpose + machineOf(address) + elsewhere, command } };
+}
+
+function emptyNodeCommand(
+  { address: own, flags }: Adviser,
+  { address, zone, weight }: Omit<Member, "id">,
+  more: ServerFlags,
+): string {
+  const { host, port } = split(address);
+  const path = flags["storage-path"];
+  // Another machine is probably set up like this one. On the same machine, each port needs a directory of its own.
+  const directory = port === split(own).port ? path : path && `${path.replace(/\/+$/, "")}-${port}`;
+  const place = host === "127.0.0.1"
+    ? {}
+    : { host: isWildcard(flags.host ?? host) ? flags.host! : host, advertise: address };
+  return serverCommand({
+    port,
+    ...place,
+    ...more,
+    ...Object.fromEntries(Object.entries(flags).filter(([name]) => SHARED.test(name))),
+    ...zone !== "default" && { zone },
+    ...weight !== 1 && { weight: String(weight) },
+    ...directory !== undefined && !isLoopback(host) && { "storage-path": directory },
+  });
+}
+
+/** The flags by which applications and monitoring would take the node of a trial for production. */
+const PRODUCTION_ONLY = /^(resp|http|tracing)-/;
+
+/** The ports of a trial differ from those of production by a multiple of this number. */
+const TRIAL_PORT_STEP = 1_000;
+
+/**
+ * Returns the flags that start a restored member for a trial, beside production. `flags` are the member's own, and
+ * `production` are the addresses of all members. All ports move by the same distance, so the commands that different
+ * machines print fit together.
+ */
+export function trialFlags(flags: ServerFlags, production: readonly string[]): ServerFlags {
+  let distance = TRIAL_PORT_STEP;
+  const move = (portOrAddress: string) =>
+    portOrAddress.replace(/\d+$/, (text) => {
+      const port = Number(text);
+      return String(port + distance > 65_535 ? port - distance : port + distance);
+    });
+  while (production.some((address) => production.includes(move(address)))) distance += TRIAL_PORT_STEP;
+  return {
+    ...Object.fromEntries(Object.entries(flags).filter(([name]) => !PRODUCTION_ONLY.test(name))),
+    ...flags.port !== undefined && { port: move(flags.port) },
+    ...flags.advertise !== undefined && { advertise: move(flags.advertise) },
+    seeds: production.map(move).join(","),
+  };
+}
+
+/** Writes flags as a command for a shell. */
+export function serverCommand({ port, ...others }: ServerFlags): string {
+  const words = Object.entries(others).flatMap(([name, value]) => [`--${name}`, value]);
+  return ["denamo", "server", ...port === undefined ? [] : ["-p", port], ...words].map(shellWord).join(" ");
+}

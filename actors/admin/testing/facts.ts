@@ -1,0 +1,140 @@
+/**
+ * A healthy cluster of three members, and a test case for every problem.
+ *
+ * @module
+ */
+
+import { createRing, type Ring } from "../../dynamo/ring/ring.ts";
+import type { MemberSettings } from "../../messages/operator_protocol.ts";
+import type { Facts } from "../problems.ts";
+
+/** The members, with their ids and addresses. */
+export const MEMBERS = [1, 2, 3].map((digit) => ({
+  id: String(digit).repeat(32),
+  address: `127.0.0.1:300${digit}`,
+  zone: "z",
+  weight: 1,
+}));
+const [A, B, C] = MEMBERS.map(({ id }) => id) as [string, string, string];
+
+const seed = { clusterId: "0".repeat(32), cluster: "shop", n: 3, partitions: 4, member: MEMBERS[0]! };
+
+/** A ring in which each member owns each partition. */
+export const RING: Ring = {
+  ...createRing(seed),
+  members: MEMBERS,
+  owners: [[0, 1, 2], [1, 2, 0], [2, 0, 1], [0, 1, 2]],
+};
+
+const SETTINGS: MemberSettings = { zone: "z", weight: 1, conflicts: "siblings", r: 2, w: 2 };
+
+/** The facts that the first member knows when everything is well. */
+export const WELL: Facts = {
+  node: A,
+  address: MEMBERS[0]!.address,
+  directory: "/data/3001",
+  flags: {},
+  ring: RING,
+  quorum: { r: 2, w: 2, sloppy: true },
+  reach: new Map([[B, "alive"], [C, "alive"]]),
+  notReachedBy: new Set(),
+  isStopping: false,
+  asks: null,
+  isFenced: false,
+  isConfirmed: true,
+  isMoved: false,
+  hasLostVote: false,
+  reports: new Map(),
+  settings: new Map([[A, SETTINGS], [B, SETTINGS]]),
+  refusing: { store: null, others: null },
+  space: { freeBytes: 2 ** 30, totalBytes: 2 ** 31 },
+  storeBytes: 2 ** 30,
+  certificates: [{ setting: "http.certificate", subject: "CN=node1", expiresMs: 100 * 86_400_000 }],
+  wallMs: 0,
+  damagedFiles: 0,
+  incomplete: new Set(),
+  hints: [],
+  clockAheadMs: 3,
+  seeds: [],
+  isPaused: false,
+  requests: { answered: 100, failed: { timeout: 1 } },
+};
+
+const LONE: Ring = createRing(seed);
+const LEAVING = { since: 1, joining: null, leaving: B, gone: [], motions: [] };
+const NO_VOTE = {
+  code: "no-vote",
+  member: null,
+  severity: "degraded",
+  message: "",
+  forMs: 9,
+  help: [],
+} as const;
+const mebibytes = (count: number) => count * 2 ** 20;
+
+/** For each case, the codes of the problems, the worst first, and the facts that differ from {@link WELL}. */
+export const CASES: readonly (readonly [codes: readonly string[], change: Partial<Facts>])[] = [
+  [["member-down"], { reach: new Map([[B, "alive"], [C, "down"]]) }],
+  [["member-down"], { reach: new Map([[B, "alive"], [C, "suspect"]]) }],
+  [["member-unreachable"], { reach: new Map([[B, "alive"], [C, "unreachable"]]) }],
+  [["no-quorum", "member-down", "member-down", "no-majority"], {
+    reach: new Map([[B, "down"], [C, "down"]]),
+  }],
+  [["stopping"], { isStopping: true }],
+  [["not-let-in"], { ring: LONE, asks: { seeds: ["10.0.0.2:3001"], refusal: null } }],
+  [["not-let-in"], {
+    ring: LONE,
+    asks: {
+      seeds: ["127.0.0.1:3002"],
+      refusal: { by: "127.0.0.1:3002", code: "address-taken", message: "127.0.0.1:3001 is a member's" },
+    },
+  }],
+  [["not-let-in"], {
+    ring: LONE,
+    asks: {
+      seeds: ["127.0.0.1:3002"],
+      refusal: { by: "127.0.0.1:3002", code: "mismatch", message: "start that node with --cluster shop" },
+    },
+  }],
+  [["not-reached"], { notReachedBy: new Set([B, C]) }],
+  [["requests-fail"], { requests: { answered: 10, failed: { "quorum-unmet": 90 } } }],
+  [["writes-held-up"], { isFenced: true }],
+  [["unconfirmed"], { isConfirmed: false }],
+  [["disk-full"], { refusing: { store: "full: no space left", others: "full: no space left" } }],
+  [["disk-low"], { space: { freeBytes: mebibytes(20), totalBytes: mebibytes(200) } }],
+  [["certificate-expires"], { wallMs: 90 * 86_400_000 }],
+  [["poisoned"], { refusing: { store: "poisoned: a sync failed", others: null } }],
+  [["no-quorum", "disk-full", "under-replicated"], {
+    ring: LONE,
+    reach: new Map(),
+    refusing: { store: "full: no space left", others: null },
+  }],
+  [["damaged"], { damagedFiles: 2 }],
+  [["incomplete"], { incomplete: new Set([1, 2]) }],
+  [["no-quorum", "member-down", "incomplete"], {
+    incomplete: new Set([1, 2]),
+    reach: new Map([[B, "alive"], [C, "down"]]),
+  }],
+  [["member-down", "change-waits"], {
+    ring: { ...RING, change: LEAVING },
+    reach: new Map([[B, "alive"], [C, "down"]]),
+  }],
+  [["member-down", "hints-full"], {
+    hints: [{ node: C, count: 9, bytes: mebibytes(250) }],
+    reach: new Map([[B, "alive"], [C, "down"]]),
+  }],
+  [["hints-stuck"], { hints: [{ node: C, count: 9, bytes: 90 }] }],
+  [["unconfirmed"], { isConfirmed: false, isMoved: true }],
+  [["no-vote"], { hasLostVote: true }],
+  [["no-vote"], { reports: new Map([[B, [NO_VOTE]]]) }],
+  [["no-voting-majority", "no-vote", "no-vote"], { hasLostVote: true, reports: new Map([[B, [NO_VOTE]]]) }],
+  [["rebalance-needed"], { settings: new Map([[A, { ...SETTINGS, zone: "y" }]]) }],
+  [["rebalance-needed"], { settings: new Map([[A, SETTINGS], [B, { ...SETTINGS, weight: 2 }]]) }],
+  [["settings-differ"], {
+    settings: new Map([[A, SETTINGS], [B, { ...SETTINGS, conflicts: "last-write-wins" }]]),
+  }],
+  [["settings-differ"], { settings: new Map([[A, SETTINGS], [B, { ...SETTINGS, r: 3, w: 1 }]]) }],
+  [["clock-off"], { clockAheadMs: -60_000 }],
+  [["paused"], { isPaused: true }],
+  [["under-replicated"], { ring: LONE, reach: new Map() }],
+];

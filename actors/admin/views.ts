@@ -1,0 +1,225 @@
+/** Answers an administrator's questions about the node, the cluster and a key. */
+
+import type { NodeId } from "../dynamo/object/ids.ts";
+import {
+  effectiveQuorum,
+  partitionOf,
+  preferenceList,
+  type Ring,
+  underReplicated,
+} from "../dynamo/ring/ring.ts";
+import { ringDigest } from "../dynamo/ring/ring_codec.ts";
+import { movesBetween } from "../dynamo/ring/plan.ts";
+import type { AntiEntropyProtocol } from "../repair/anti_entropy.ts";
+import type { CollectorProtocol } from "../messages/collection_core.ts";
+import { decodeDigest } from "../dynamo/merkle/digest.ts";
+import type { RefillerProtocol } from "../messages/repair_protocol.ts";
+import type { ReplicaStoreProtocol } from "../messages/store_protocol.ts";
+import { NO_DIGESTS, TREE_ITEMS } from "../messages/tree_protocol.ts";
+import { toHex } from "../../storage/util/bytes.ts";
+import { sleep } from "../../storage/env/sleep.ts";
+import { explainAnswer, type Explanation, type ReplicaExplanation } from "../messages/explain_answer.ts";
+import type { Health } from "./health.ts";
+import { currentRing, memberNews, movesView } from "./moving.ts";
+import { ASK, type Operator } from "./options.ts";
+import { flowsOf, type NodeSummary, type Overview, type Reports } from "../messages/overview.ts";
+import type {
+  ClusterState,
+  NodeStatus,
+  OperatorActorProtocol,
+  PartitionState,
+} from "../messages/operator_protocol.ts";
+import { changeWaitsFor, neededByChange } from "./problems.ts";
+import { startFurtherNode } from "./server_command.ts";
+import type { Problem } from "../messages/verdict.ts";
+
+/** How long an overview waits for the reports of members. Reports that arrive later are used for the next overview. */
+const WAIT_MS = 300;
+const REPORT = { timeoutMs: 2_000 };
+/** How long a status request waits for the report of a member that may be holding up a membership change. */
+const OBSTACLE = { timeoutMs: 1_000 };
+/** A summary or overview is cached for this long, because many members or users may ask for it at once. */
+export const FRESH_MS = 900;
+
+type ListenerProtocol = { describe: [Record<never, never>, { clients: number }] };
+
+export async function status(self: Operator, health: Health): Promise<NodeStatus> {
+  const { options, context, candidacy } = self;
+  const [look, repair, copies, listener, collection] = await Promise.all([
+    health.look({ asksOthers: true }),
+    context.ref<AntiEntropyProtocol>("anti_entropy").ask("describe", {}, ASK),
+    context.ref<RefillerProtocol>("refiller").ask("describe", {}, ASK),
+    context.ref<ListenerProtocol>("listener").ask("describe", {}, ASK),
+    context.ref<CollectorProtocol>("collector").ask("describe", {}, ASK),
+  ]);
+  const { current: { ring, isFenced }, store, coordinator, hints, news, links, verdict, process } = look;
+  const { condition, status: figures } = look.runtime;
+  const access = options.access.describe(context.environment.clock.now());
+  const away = news.filter(({ liveness }) => liveness !== "alive").map(({ node }) => node);
+  const [moves, obstacles] = await Promise.all([movesView(self, ring), obstaclesToChange(self, ring, away)]);
+  const problems = [...verdict.problems, ...obstacles];
+  const reasons: readonly (readonly [isSo: boolean, state: string])[] = [
+    [candidacy.misplaced !== null, "misplaced"],
+    [candidacy.isJoining, "joining"],
+    [isFenced, "ring-changing"],
+    [store.notWhole > 0, "not-whole"],
+    [moves !== null, "moving"],
+    [underReplicated(ring), "under-replicated"],
+  ];
+  const [, state] = reasons.find(([isSo]) => isSo) ?? [true, "serving"];
+  return {
+    version: options.version,
+    node: options.node,
+    address: options.member.address,
+    directory: options.directory,
+    verdict: { severity: problems[0]?.severity ?? "healthy", problems },
+    state: condition ?? store.engine.refusing ?? hints.refusing ?? state,
+    cluster: ring.cluster,
+    epoch: ring.epoch,
+    members: ring.members.length,
+    alive: news.length - away.length,
+    underReplicated: underReplicated(ring),
+    moves,
+    coordinator,
+    store,
+    background: options.budget.status(),
+    repair,
+    copies,
+    collection: { ...collection, waitedFor: [...new Set([...collection.waitedFor, ...away])] },
+    hints,
+    process,
+    access: { users: access.users.length, ageMs: access.ageMs },
+    connections: { clients: listener.clients, peers: links.filter(({ connected }) => connected).length },
+    ...figures,
+  };
+}
+
+/**
+ * Asks the members that a membership change needs for their problems, such as a full disk, and returns the problems
+ * that hold up the change. Members listed in `away` are not asked.
+ */
+async function obstaclesToChange(self: Operator, ring: Ring, away: readonly NodeId[]): Promise<Problem[]> {
+  const needed = neededByChange(ring);
+  const members = ring.members.filter(({ id }) => needed.has(id) && !away.includes(id));
+  const found = await Promise.all(
+    self.options.addresses.located(members).map(async ({ id, address }) => {
+      const operator = self.context.ref<OperatorActorProtocol>({ node: id, actor: "operator" });
+      const summary = await operator.ask("summary", {}, OBSTACLE).catch(() => null);
+      const problem = summary?.problems.find(({ code }) => needed.get(id)!.includes(code));
+      return problem === undefined ? [] : [changeWaitsFor(address, problem)];
+    }),
+  );
+  return found.flat();
+}
+
+export async function summary({ options, context }: Operator, health: Health): Promise<NodeSummary> {
+  const [{ coordinator, store, hints, verdict, runtime, process }, repair] = await Promise.all([
+    health.look(),
+    context.ref<AntiEntropyProtocol>("anti_entropy").ask("describe", {}, ASK),
+  ]);
+  return {
+    uptimeMs: runtime.status.uptimeMs,
+    problems: verdict.problems,
+    reads: coordinator.gets,
+    writes: coordinator.puts,
+    failures: Object.values(coordinator.failures).reduce((sum, count) => sum + count, 0),
+    p99Ms: options.budget.status().p99Ms,
+    repairs: coordinator.readRepairs + repair.keysRepaired,
+    equalMs: repair.unknown > 0 ? null : repair.oldestWholeMs,
+    dashboard: options.dashboard,
+    keys: store.engine.keys,
+    diskBytes: store.engine.diskBytes,
+    freeBytes: runtime.status.space?.freeBytes ?? null,
+    hints: hints.targets,
+    cpuMs: process?.cpuMs ?? null,
+    residentBytes: process?.residentBytes ?? null,
+  };
+}
+
+export async function clusterState(self: Operator, ring: Ring): Promise<ClusterState> {
+  const { options } = self;
+  const news = await memberNews(self);
+  const { n, r, w } = effectiveQuorum(ring, ring.n, options.quorum.r, options.quorum.w);
+  const owns = ring.members.map(() => 0);
+  for (const owners of ring.owners) for (const index of owners) owns[index] = (owns[index] ?? 0) + 1;
+  return {
+    cluster: ring.cluster,
+    clusterId: ring.clusterId,
+    ring: ringDigest(ring),
+    quorum: { n, r, w, sloppy: options.quorum.sloppy },
+    underReplicated: underReplicated(ring),
+    members: ring.members.map((member, index) => {
+      const known = news.find((one) => one.node === member.id);
+      return {
+        ...member,
+        address: options.addresses.of(member),
+        owns: owns[index] ?? 0,
+        liveness: known?.liveness ?? "suspect",
+        incarnation: known?.incarnation ?? 0,
+        silentMs: Math.round(known?.silentMs ?? 0),
+      };
+    }),
+  };
+}
+
+/** Returns an overview of the cluster. Asks some members for status reports, and waits at most `WAIT_MS` for them. */
+export async function overview(self: Operator, reports: Reports): Promise<Overview> {
+  const { context: { ref, environment: { clock } }, options: { node } } = self;
+  const ring = await currentRing(self);
+  const state = await clusterState(self, ring);
+  const asked = reports.choose(state.members, clock.now()).map(async (id) => {
+    const operator = ref<OperatorActorProtocol>({ node: id, actor: "operator" });
+    const summary = await operator.ask("summary", {}, REPORT).catch(() => null);
+    if (summary !== null) reports.add(id, summary, clock.now());
+  });
+  const reported = Promise.race([Promise.all(asked), sleep(clock, WAIT_MS)]);
+  const [change] = await Promise.all([changeOf(self, ring), reported]);
+  const { member: { address }, flags, seeds } = self.options;
+  const emptyNode = startFurtherNode({ address, flags, ring: state }, seeds, false, "start an empty node");
+  return reports.overview({ ...state, node, change, emptyNode }, clock.now(), clock.wall());
+}
+
+/** The progress of the membership change under way, and the partitions that are being copied. */
+async function changeOf(self: Operator, ring: Ring): Promise<Overview["change"]> {
+  const moves = await movesView(self, ring);
+  if (moves === null) return null;
+  const copying = ring.change?.motions.filter(({ phase }) => phase === "copying");
+  const next = new Map(copying?.map(({ partition, others }) => [partition, others]));
+  const owners = ring.owners.map((list, partition) => next.get(partition) ?? list);
+  return { ...moves, flows: flowsOf(movesBetween(ring, { ...ring, owners })) };
+}
+
+export async function ringView(self: Operator) {
+  const ring = await currentRing(self);
+  return { ...ringDigest(ring), members: self.options.addresses.located(ring.members), owners: ring.owners };
+}
+
+export async function partitionsView(self: Operator) {
+  const { context, replicaStore } = self;
+  const { epoch } = await currentRing(self);
+  const health = await context.ref<AntiEntropyProtocol>("anti_entropy").ask("partitions", {}, ASK);
+  const partitions: PartitionState[] = [];
+  for (let first = 0; first < health.length; first += TREE_ITEMS) {
+    const some = health.slice(first, first + TREE_ITEMS);
+    const asked = { epoch, partitions: some.map(({ partition }) => partition) };
+    const { digests } = await replicaStore.ask("treeRoots", asked, ASK).catch(() => NO_DIGESTS);
+    partitions.push(...some.map((one, i) => {
+      const root = digests[i] ?? null;
+      return { ...one, keys: root && decodeDigest(root).keys, digest: root && toHex(root) };
+    }));
+  }
+  return { epoch, partitions };
+}
+
+export async function explain(self: Operator, key: Uint8Array, timeoutMs: number): Promise<Explanation> {
+  const { context, options: { addresses } } = self;
+  const [ring, news] = await Promise.all([currentRing(self), memberNews(self)]);
+  const partition = partitionOf(key, ring.partitions);
+  const replicas = preferenceList(ring, partition).map(async (member): Promise<ReplicaExplanation> => {
+    const liveness = news.find((one) => one.node === member.id)?.liveness ?? "suspect";
+    const store = context.ref<ReplicaStoreProtocol>({ node: member.id, actor: "replica_store" });
+    const answer = await store.ask("inspect", { key, partition }, { timeoutMs }).catch(() => null);
+    return { node: member.id, address: addresses.of(member), liveness, ...explainAnswer(answer) };
+  });
+  return { partition, epoch: ring.epoch, replicas: await Promise.all(replicas) };
+}

@@ -1,0 +1,343 @@
+/**
+ * The key lister lists the keys of the whole cluster, some keys per message. It does for a range of keys what a read
+ * does for one key: it asks R owners of each partition, and merges their answers.
+ *
+ * Values can be large. So the owners first send the keys with the hashes of their objects, as they do when they compare
+ * their copies (`actors/repair/exchange.ts`). Then the lister fetches one object for each key, or several if the hashes
+ * differ, to see whether the key was deleted or has expired.
+ *
+ * If fewer than R owners can answer, the request fails: no key is left out silently. But if a new key was written while
+ * its owners were down, only stand-ins have it. The list lacks this key until they have delivered their hints.
+ */
+
+import type { Failure } from "../dynamo/quorum/failure.ts";
+import type { ConflictPolicy } from "../dynamo/object/conflicts.ts";
+import { encodeContext } from "../dynamo/object/context.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import { seenIn } from "../dynamo/object/object.ts";
+import { clientKeyOf, readStoredKey, storedKeyOf } from "../dynamo/object/stored_key.ts";
+import { storeOf } from "../messages/directory.ts";
+import { Questions } from "../kv/tickets.ts";
+import type { Placement } from "../dynamo/ring/ownership.ts";
+import { type Stretch, TREE_ITEMS } from "../messages/tree_protocol.ts";
+import { partitionOf, preferenceList, type Ring } from "../dynamo/ring/ring.ts";
+import { concatBytes } from "../../storage/util/bytes.ts";
+import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
+import { sleep } from "../../storage/env/sleep.ts";
+import { AskError, type AskOptions } from "../runtime/messages.ts";
+import {
+  type Candidate,
+  first,
+  type Found,
+  joined,
+  type ListingCore,
+  lookahead,
+  type Named,
+  named,
+  type OwnerObjects,
+  type OwnerPage,
+  type Part,
+} from "./listing_core.ts";
+import {
+  type FirstItem,
+  type FirstItemRequest,
+  type ItemsRequest,
+  type KeyListerProtocol,
+  type Listed,
+  type ListedItems,
+  type ListedKey,
+  MOST_LISTED,
+  type NarrowedRequest,
+} from "../messages/listing_protocol.ts";
+import { allItems, itemRange, type KeyRange, rangesAfter } from "./range.ts";
+
+export interface KeyListerOptions {
+  readonly node: NodeId;
+  readonly ring: () => Ring;
+  readonly r: number;
+  readonly conflicts: ConflictPolicy;
+  readonly wallMs: () => number | null;
+  readonly core: ListingCore;
+}
+
+/** The maximum number of requests that are handled at the same time. Further requests wait. */
+const MOST_REQUESTS = 64;
+const MOST_WAITING = 16_384;
+const MOST_PARTITIONS = TREE_ITEMS;
+/** If an owner has not answered after this time, another one is asked. */
+const ASK_MS = 1_000;
+/** If too few owners of a partition can answer, the lister keeps retrying for this long: they may be restarting. */
+const PATIENCE_MS = 2_000;
+const PAUSE_MS = 100;
+/** An owner that has not answered is avoided for this long. */
+const AVOID_MS = 10_000;
+const NOTHING: Part<never> = { keys: [], next: null };
+/** This key is read only to learn whether an owner's copy of a partition is complete. Any key works. */
+const ANY_KEY = Uint8Array.of(0);
+
+export function keyLister(options: KeyListerOptions): ActorSpec<KeyListerProtocol> {
+  return {
+    name: "key_lister",
+    reentrant: true,
+    start(context) {
+      const lister = new KeyLister(options, context);
+      return {
+        list: (request) => lister.limited(() => lister.list(request)),
+        items: (request) => lister.limited(() => lister.items(request)),
+        firstItem: (request) => lister.limited(() => lister.firstItem(request)),
+        peerLost: ({ node }) => lister.questions.onPeerLost(node),
+      };
+    },
+  };
+}
+
+interface ReadTask {
+  readonly partition: number;
+  readonly range: KeyRange;
+  readonly most: number;
+  readonly deadline: number;
+}
+
+class KeyLister {
+  readonly questions = new Questions();
+  #requests = 0;
+  readonly #waiting: (() => void)[] = [];
+  /** Maps owners that did not answer to the time when they were asked. */
+  readonly #failures = new Map<NodeId, number>();
+
+  constructor(readonly options: KeyListerOptions, readonly context: ActorContext<KeyListerProtocol>) {}
+
+  async limited<T>(handle: () => Promise<T | Failure>): Promise<T | Failure> {
+    if (this.#waiting.length >= MOST_WAITING) {
+      const message = "this node lists keys for too many clients; try again";
+      return { ok: false, code: "overloaded", message, definite: true };
+    }
+    if (this.#requests < MOST_REQUESTS) this.#requests++;
+    else await new Promise<void>((resolve) => this.#waiting.push(resolve));
+    try {
+      return await handle();
+    } finally {
+      const next = this.#waiting.shift();
+      if (next === undefined) this.#requests--;
+      else next();
+    }
+  }
+
+  async items({ key, type, from, to, most, timeoutMs }: ItemsRequest): Promise<ListedItems | Failure> {
+    const partition = partitionOf(storedKeyOf(key), this.options.ring().partitions);
+    const range = itemRange(key, type, from, to);
+    const deadline = this.#now() + timeoutMs;
+    const part = await this.#read({ partition, range, most: Math.min(most, MOST_LISTED), deadline });
+    if ("ok" in part) return part;
+    const nameOf = (stored: Uint8Array) => readStoredKey(stored)!.item!.name;
+    const { clusterId } = this.options.ring();
+    const items = part.keys.map(({ key, object, values }) => {
+      return { item: nameOf(key), values, context: encodeContext(seenIn(object), key, clusterId) };
+    });
+    // The next request begins with the first possible name after `part.next`: the same name, followed by a byte 0.
+    return { ok: true, items, next: part.next && concatBytes(nameOf(part.next), Uint8Array.of(0)) };
+  }
+
+  async firstItem({ key, timeoutMs }: FirstItemRequest): Promise<FirstItem | Failure> {
+    const partition = partitionOf(storedKeyOf(key), this.options.ring().partitions);
+    const deadline = this.#now() + timeoutMs;
+    const range = allItems(key);
+    // Look for the first item that is not deleted. Start with a batch of one item, and make each further batch larger.
+    for (let { after } = range, most = 1;; most = Math.min(8 * most, MOST_LISTED)) {
+      const part = await this.#read({ partition, range: { ...range, after }, most, deadline });
+      if ("ok" in part) return part;
+      const [found] = part.keys;
+      if (found !== undefined) {
+        return { ok: true, item: { type: readStoredKey(found.key)!.item!.type, values: found.values } };
+      }
+      if (part.next === null) return { ok: true, item: null };
+      after = part.next;
+    }
+  }
+
+  async list({ place, prefix, within, most, timeoutMs }: NarrowedRequest): Promise<Listed | Failure> {
+    const { ring } = this.options;
+    const deadline = this.#now() + timeoutMs;
+    const keys: Named[] = [];
+    const begin = place ?? { partition: 0, after: null };
+    let next = begin;
+    let failure: Failure | null = null;
+    const prefixes = within ?? [prefix];
+    // A limited user's listing skips no empty partitions: its progress would show which ones have forbidden keys.
+    let empty: ReadonlySet<number> | null = within === undefined ? null : new Set();
+    while (next.partition < ring().partitions) {
+      const looked = next.partition - begin.partition;
+      const missing = Math.min(most, MOST_LISTED) - keys.length;
+      const isOver = missing === 0 || looked >= MOST_PARTITIONS || this.#now() >= deadline;
+      if (next !== begin && (isOver || failure !== null)) return { ok: true, keys: keys.map(listed), next };
+      if (failure !== null) return failure;
+      const { partition: from, after } = next;
+      const length = Math.ceil(lookahead(looked, keys.length, missing) / prefixes.length);
+      const answers = await Promise.all(
+        Array.from({ length }, (_, i) => {
+          if (empty?.has(from + i)) return NOTHING;
+          const ranges = prefixes.flatMap((one) => rangesAfter(one, i === 0 ? after : null));
+          return this.#readAll({ partition: from + i, most: missing, deadline }, ranges);
+        }),
+      );
+      const parts: Part<Named>[] = [];
+      for (const answer of answers) {
+        if ("ok" in answer) {
+          failure = answer;
+          break;
+        }
+        parts.push(answer);
+      }
+      if (parts.length === 0) continue;
+      const found = joined(from, parts, missing);
+      keys.push(...found.keys);
+      next = found.next;
+      if (found.keys.length === 0) empty ??= await this.#emptyPartitions(next.partition);
+    }
+    return { ok: true, keys: keys.map(listed), next: null };
+  }
+
+  /** Finds the empty partitions, starting at the partition `from`. One query per owner covers all its partitions. */
+  async #emptyPartitions(from: number): Promise<ReadonlySet<number>> {
+    const ring = this.options.ring();
+    const partitions = Array.from({ length: ring.partitions }, (_, partition) => partition)
+      .slice(from, from + MOST_PARTITIONS);
+    const owned = Map.groupBy(
+      partitions.flatMap((partition) => preferenceList(ring, partition).map(({ id }) => ({ id, partition }))),
+      ({ id }) => id,
+    );
+    const digests = new Map(partitions.map((partition) => [partition, [] as (Uint8Array | null)[]]));
+    await Promise.all([...owned].map(async ([owner, places]) => {
+      const asked = { epoch: ring.epoch, partitions: places.map(({ partition }) => partition) };
+      const answers = this.#hasFailed(owner)
+        ? null
+        : await this.#ask(owner, places[0]!.partition, (store, terms) =>
+          Promise.all([store.ask("standing", {}, terms), store.ask("treeRoots", asked, terms)]));
+      // An owner with incomplete data may lack keys. So none of that owner's partitions counts as empty.
+      const isComplete = answers?.[0].incomplete.length === 0;
+      for (const [i, { partition }] of places.entries()) {
+        digests.get(partition)!.push(isComplete ? answers[1].digests[i] ?? null : null);
+      }
+    }));
+    return new Set(partitions.filter((partition) => this.options.core.isEmpty(digests.get(partition)!)));
+  }
+
+  async #readAll(task: Omit<ReadTask, "range">, ranges: readonly KeyRange[]): Promise<Part<Named> | Failure> {
+    const parts: Part<Found>[] = [];
+    for (const part of await Promise.all(ranges.map((range) => this.#read({ ...task, range })))) {
+      if ("ok" in part) return part;
+      parts.push(part);
+    }
+    return named(parts);
+  }
+
+  /** Reads a range of keys. If this fails, tries again for a while. */
+  async #read(task: ReadTask): Promise<Part<Found> | Failure> {
+    const { clock } = this.context.environment;
+    const until = Math.min(task.deadline, clock.now() + PATIENCE_MS);
+    for (;;) {
+      const part = await this.#tryToRead(task);
+      if (!("ok" in part) || clock.now() >= until) return part;
+      await sleep(clock, PAUSE_MS);
+    }
+  }
+
+  async #tryToRead({ partition, range, most }: ReadTask): Promise<Part<Found> | Failure> {
+    const { core, r, conflicts, wallMs } = this.options;
+    const begunMs = wallMs(); // expiry is judged at the time when the read begins, as for a single key
+    const ring = this.options.ring();
+    if (partition >= ring.partitions) return NOTHING;
+    const owners = preferenceList(ring, partition).map(({ id }) => id);
+    const needed = Math.min(r, owners.length);
+    const stretch = { partition, epoch: ring.epoch, ...range, most };
+    const pages: OwnerPage[] = [];
+    for (const waiting = this.#ranked(owners); pages.length < needed && waiting.length > 0;) {
+      const asked = waiting.splice(0, needed - pages.length);
+      const answers = await Promise.all(asked.map((owner) => this.#keysOf(owner, stretch)));
+      pages.push(...answers.filter((page) => page !== null));
+    }
+    if (pages.length < needed) return shortage(partition, pages.length, needed, owners.length);
+    const part = first(core.merged(pages), most);
+    const objects = await this.#objectsOf(part, stretch);
+    if (objects === null) return shortage(partition, needed - 1, needed, owners.length);
+    return core.existing(part, objects, conflicts, () => begunMs);
+  }
+
+  /** The order in which the owners are asked: first this node, last those that have failed. */
+  #ranked(owners: readonly NodeId[]): NodeId[] {
+    const rank = (owner: NodeId) => this.#hasFailed(owner) ? 2 : owner === this.options.node ? 0 : 1;
+    return [...owners].sort((a, b) => rank(a) - rank(b));
+  }
+
+  /** Asks an owner for keys. Returns null without an answer, or if the owner's copy of the partition is not intact. */
+  async #keysOf(owner: NodeId, stretch: Stretch & { readonly most: number }): Promise<OwnerPage | null> {
+    const page = await this.#ask(
+      owner,
+      stretch.partition,
+      (store, terms) => store.ask("treeKeys", stretch, terms),
+    );
+    return page?.ok && !page.isDamaged ? { owner, ...page } : null;
+  }
+
+  async #objectsOf({ keys }: Part<Candidate>, placement: Placement): Promise<OwnerObjects[] | null> {
+    const wanted = Map.groupBy(
+      keys.flatMap(({ key, owners }) => owners.map((owner) => ({ key, owner }))),
+      (one) => one.owner,
+    );
+    const { partition, epoch } = placement;
+    const answers = await Promise.all([...wanted].map(async ([owner, some]) => {
+      const asked = some.map(({ key }) => key);
+      const body = { partition, epoch, keys: asked };
+      const answer = await this.#ask(
+        owner,
+        partition,
+        (store, terms) => store.ask("treeObjects", body, terms),
+      );
+      return answer?.ok && this.options.core.hasAll(answer) ? { ...answer, asked } : null;
+    }));
+    const arrived = answers.filter((answer) => answer !== null);
+    return arrived.length === answers.length ? arrived : null;
+  }
+
+  /**
+   * Sends messages to the store of an owner. Returns null if the owner does not answer, or if its copy of `partition`
+   * is incomplete. An owner can lose its data, or finish fetching it, between any two messages. So this method checks
+   * the copy both before and after the messages.
+   */
+  async #ask<T>(
+    owner: NodeId,
+    partition: number,
+    ask: (store: ReturnType<typeof storeOf>, terms: AskOptions) => Promise<T>,
+  ): Promise<T | null> {
+    try {
+      const store = storeOf(this.context, owner);
+      const terms = { timeoutMs: ASK_MS, signal: this.questions.signalOf(owner) };
+      const inspect = () => store.ask("inspect", { key: ANY_KEY, partition }, terms);
+      const [before, answer, after] = await Promise.all([inspect(), ask(store, terms), inspect()]);
+      this.#failures.delete(owner);
+      return this.options.core.isComplete(before, after) ? answer : null;
+    } catch (error) {
+      if (!(error instanceof AskError)) throw error;
+      this.#failures.set(owner, this.#now());
+      return null;
+    }
+  }
+
+  #hasFailed(owner: NodeId): boolean {
+    return this.#now() - (this.#failures.get(owner) ?? -Infinity) < AVOID_MS;
+  }
+
+  #now(): number {
+    return this.context.environment.clock.now();
+  }
+}
+
+function listed({ key, ...more }: Named): ListedKey {
+  return { key: clientKeyOf(key), ...more };
+}
+
+function shortage(partition: number, answered: number, needed: number, owners: number): Failure {
+  const message = `only ${answered} of ${owners} owners of partition ${partition} can list their keys, and ` +
+    `${needed} must`;
+  return { ok: false, code: "quorum-unmet", message, definite: true, answered, needed };
+}

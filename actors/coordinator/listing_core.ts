@@ -1,0 +1,190 @@
+/** The pure functions of key listing, which merge the answers of several replicas into one list of keys. */
+
+import { decodeObject } from "../dynamo/object/codec.ts";
+import { type ConflictPolicy, shownValues } from "../dynamo/object/conflicts.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import { merge } from "../dynamo/object/merge.ts";
+import type { SiblingValue, StoredObject } from "../dynamo/object/object.ts";
+import { clientKeyOf, isItemKey, readStoredKey, storedKeyOf } from "../dynamo/object/stored_key.ts";
+import { decodeDigest } from "../dynamo/merkle/digest.ts";
+import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
+import type { Objects } from "../messages/tree_protocol.ts";
+import type { KeyPage } from "../dynamo/merkle/difference.ts";
+import { compareBytes, equalBytes, toHex } from "../../storage/util/bytes.ts";
+import type { Place } from "../messages/listing_protocol.ts";
+
+/** The keys of one owner of a partition, in order, each with the hash of its object. */
+export interface OwnerPage extends Pick<KeyPage, "keys" | "next"> {
+  readonly owner: NodeId;
+}
+
+export interface Candidate {
+  readonly key: Uint8Array;
+  /** The owners from which to fetch the key's object: one owner for each distinct version of the object. */
+  readonly owners: readonly NodeId[];
+}
+
+/** A key that exists, with the values that a reader gets. */
+export interface Found extends Candidate {
+  readonly object: StoredObject;
+  readonly values: readonly SiblingValue[];
+}
+
+export interface Named {
+  readonly key: Uint8Array;
+  readonly hasValue: boolean;
+  readonly itemType?: number;
+}
+
+/** A part of an ordered list of keys. The next part begins after the key `next`; null if this is the last part. */
+export interface Part<K> {
+  readonly keys: readonly K[];
+  readonly next: Uint8Array | null;
+}
+
+/** One owner's answer to a request for the objects of the keys `asked`. It may cover only the first `done` keys. */
+export interface OwnerObjects extends Pick<Objects, "entries" | "done"> {
+  readonly asked: readonly Uint8Array[];
+}
+
+const MOST_AT_ONCE = 16;
+
+/** Whether a replica's copy of a partition was complete both before and after the replica answered a listing. */
+function isComplete(before: ReadAnswer, after: ReadAnswer): boolean {
+  return before.ok && after.ok;
+}
+
+/** Whether an owner has sent an object for each key that its answer covers. An owner omits damaged records. */
+function hasAll({ entries, done }: Pick<Objects, "entries" | "done">): boolean {
+  return done > 0 && entries.length === done;
+}
+
+/** Merges the owners' pages of keys, up to the page that ends first. Later keys are not yet known from all owners. */
+function merged(pages: readonly OwnerPage[]): Part<Candidate> {
+  const next = earliest(pages.map((page) => page.next));
+  const all = pages
+    .flatMap(({ owner, keys }) => keys.map((one) => ({ ...one, owner })))
+    .filter(({ key }) => next === null || compareBytes(key, next) <= 0)
+    .sort((a, b) => compareBytes(a.key, b.key));
+  const keys: { key: Uint8Array; owners: NodeId[]; hashes: Uint8Array[] }[] = [];
+  for (const { key, hash, owner } of all) {
+    const last = keys.at(-1);
+    if (last === undefined || !equalBytes(last.key, key)) keys.push({ key, owners: [owner], hashes: [hash] });
+    else if (!last.hashes.some((known) => equalBytes(known, hash))) {
+      last.owners.push(owner);
+      last.hashes.push(hash);
+    }
+  }
+  return { keys: keys.map(({ key, owners }) => ({ key, owners })), next };
+}
+
+export function first<K extends { readonly key: Uint8Array }>(
+  { keys, next }: Part<K>,
+  most: number,
+): Part<K> {
+  return keys.length <= most ? { keys, next } : { keys: keys.slice(0, most), next: keys[most - 1]!.key };
+}
+
+/** Drops deleted and expired keys from `part`. Cuts `part` off at the first key that an owner has left unanswered. */
+function existing(
+  part: Part<Candidate>,
+  answers: readonly OwnerObjects[],
+  policy: ConflictPolicy,
+  wallMs: () => number | null,
+): Part<Found> {
+  const ends = answers.map(({ asked, done }) => done < asked.length ? asked[done - 1]! : null);
+  const next = earliest([part.next, ...ends]);
+  const objects = new Map<string, StoredObject>();
+  for (const { key, object } of answers.flatMap(({ entries }) => entries)) {
+    const name = toHex(key);
+    const known = objects.get(name);
+    const decoded = decodeObject(object);
+    objects.set(name, known === undefined ? decoded : merge(known, decoded));
+  }
+  const keys = part.keys.flatMap((candidate) => {
+    const { key } = candidate;
+    const object = next === null || compareBytes(key, next) <= 0 ? objects.get(toHex(key)) : undefined;
+    if (object === undefined) return [];
+    const { values } = shownValues(policy, object, wallMs);
+    return values.length === 0 ? [] : [{ ...candidate, object, values }];
+  });
+  return { keys, next };
+}
+
+/**
+ * Merges the stored keys of several key ranges (see `rangesAfter`) into one ordered list of clients' keys. A key
+ * appears only once, even if it has several items, such as hash fields.
+ */
+export function named(parts: readonly Part<Pick<Found, "key">>[]): Part<Named> {
+  const [next = null] = parts.flatMap((part) => part.next ?? []).sort((a, b) =>
+    // If one range ends at a key and another at one of that key's items (such as a hash field), resume at the item.
+    compareBytes(nameOf(a), nameOf(b)) || Number(isItemKey(b)) - Number(isItemKey(a))
+  );
+  const end = next && nameOf(next);
+  const found = parts.flatMap(({ keys }) => keys.map(({ key }) => ({ key, name: nameOf(key) })))
+    .filter(({ name }) => end === null || compareBytes(name, end) <= 0)
+    .sort((a, b) => compareBytes(a.name, b.name) || compareBytes(a.key, b.key));
+  const keys: Named[] = [];
+  for (const { key, name } of found) {
+    const itemType = readStoredKey(key)?.item?.type;
+    const last = keys.at(-1);
+    const isSame = last !== undefined && equalBytes(last.key, name);
+    if (!isSame) {
+      keys.push(
+        itemType === undefined ? { key: name, hasValue: true } : { key: name, hasValue: false, itemType },
+      );
+    } else if (itemType === undefined) keys[keys.length - 1] = { ...last, hasValue: true };
+    else if (last.itemType === undefined) keys[keys.length - 1] = { ...last, itemType };
+  }
+  const last = keys.at(-1);
+  // If the page ends among the items (such as hash fields) of a key that is already listed, resume after that key.
+  const isDone = end !== null && last?.itemType !== undefined && equalBytes(last.key, end);
+  return { keys, next: isDone ? end : next };
+}
+
+/** Maps an item, such as a hash field, to the stored key of its parent. Other stored keys are returned unchanged. */
+function nameOf(stored: Uint8Array): Uint8Array {
+  return storedKeyOf(clientKeyOf(stored));
+}
+
+/** Concatenates the keys of successive partitions. Stops at the first partition that has more keys to read. */
+export function joined<K extends { readonly key: Uint8Array }>(
+  from: number,
+  parts: readonly Part<K>[],
+  most: number,
+): { readonly keys: readonly K[]; readonly next: Place } {
+  const keys: K[] = [];
+  let partition = from;
+  for (const part of parts) {
+    if (keys.length === most) break;
+    const some = first(part, most - keys.length);
+    keys.push(...some.keys);
+    if (some.next !== null) return { keys, next: { partition, after: some.next } };
+    partition++;
+  }
+  return { keys, next: { partition, after: null } };
+}
+
+/**
+ * How many partitions to read next in parallel. The listing has found `found` keys in `looked` partitions, and needs
+ * `missing` more keys. Estimates how many partitions hold that many keys, but returns at most twice `looked`.
+ */
+export function lookahead(looked: number, found: number, missing: number): number {
+  const expected = found === 0 ? Infinity : Math.ceil(missing * looked / found);
+  return Math.max(1, Math.min(expected, 2 * looked, MOST_AT_ONCE));
+}
+
+/** Whether all owners say that the partition has no keys. A digest is null if its owner has not answered. */
+function isEmpty(digests: readonly (Uint8Array | null)[]): boolean {
+  return digests.every((digest) => digest !== null && decodeDigest(digest).keys === 0);
+}
+
+function earliest(ends: readonly (Uint8Array | null)[]): Uint8Array | null {
+  const [end = null] = ends.filter((end) => end !== null).sort(compareBytes);
+  return end;
+}
+
+/** The decision functions of key listing. A test can replace one with a faulty version to simulate a bug. */
+export const LISTING_CORE = { isComplete, hasAll, merged, existing, isEmpty };
+
+export type ListingCore = typeof LISTING_CORE;

@@ -1,0 +1,194 @@
+import fc from "fast-check";
+import { encodeObject } from "../dynamo/object/codec.ts";
+import type { EncodedObject } from "../dynamo/object/ids.ts";
+import { merge } from "../dynamo/object/merge.ts";
+import { createVersion, type StoredObject } from "../dynamo/object/object.ts";
+import { compareBytes, equalBytes, toHex } from "../../storage/util/bytes.ts";
+import { crc32c } from "../../storage/util/crc32c.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
+import { clientKeyOf, isItemKey, itemKeyOf, storedKeyOf } from "../dynamo/object/stored_key.ts";
+import {
+  first,
+  joined,
+  LISTING_CORE,
+  lookahead,
+  named,
+  type OwnerObjects,
+  type OwnerPage,
+  type Part,
+} from "./listing_core.ts";
+import { rangesAfter } from "./range.ts";
+
+const { merged, existing } = LISTING_CORE;
+const keyOf = (n: number) => Uint8Array.of(n);
+
+/** The copy of one owner: maps keys to small numbers, which stand for objects. */
+const copy = fc.dictionary(fc.integer({ min: 1, max: 30 }).map(String), fc.integer({ min: 1, max: 3 }));
+
+/** The first keys of a copy, as an owner sends them. */
+function pageOf(owner: string, held: Record<string, number>, count: number): OwnerPage {
+  const all = Object.entries(held).map(([key, object]) => ({
+    key: keyOf(Number(key)),
+    hash: Uint8Array.of(object),
+  }));
+  all.sort((a, b) => compareBytes(a.key, b.key));
+  const keys = all.slice(0, count);
+  return { owner, keys, next: keys.length < all.length ? keys.at(-1)!.key : null };
+}
+
+Deno.test("listing: the merged page has the keys from all replicas' pages, and names one replica for each distinct version of a key", () => {
+  const copies = fc.array(fc.tuple(copy, fc.integer({ min: 1, max: 40 })), { minLength: 1, maxLength: 4 });
+  fc.assert(fc.property(copies, (copies) => {
+    const { keys, next } = merged(copies.map(([held, count], i) => pageOf(`${i}`, held, count)));
+    const end = next === null ? Infinity : next[0]!;
+    const expected = new Set(copies.flatMap(([held]) => Object.keys(held).map(Number)));
+    assertEquals(
+      keys.map(({ key }) => key[0]!),
+      [...expected].filter((key) => key <= end).sort((a, b) => a - b),
+    );
+    for (const { key, owners } of keys) {
+      const objects = (some: readonly number[]) => some.map((i) => copies[i]![0][key[0]!]);
+      const all = new Set(objects(copies.map((_, i) => i)).filter((object) => object !== undefined));
+      assertEquals(objects(owners.map(Number)).sort(), [...all].sort());
+    }
+  }));
+});
+
+/** An object whose only version is a value, or a tombstone if `text` is null. */
+function objectOf(actor: string, text: string | null, over?: StoredObject): StoredObject {
+  const value = text === null ? null : new TextEncoder().encode(text);
+  const outcome = createVersion(over ?? null, {
+    context: over?.clock ?? [],
+    value,
+    crc32c: value === null ? 0 : crc32c(value),
+    requestId: toHex(crypto.getRandomValues(new Uint8Array(16))),
+    wallMs: 1,
+    dot: { actor: actor.repeat(32), counter: 1 },
+  });
+  assert(outcome.ok);
+  return outcome.object;
+}
+
+function answer(
+  keys: readonly number[],
+  objects: Record<number, EncodedObject>,
+  done = keys.length,
+): OwnerObjects {
+  const entries = keys.slice(0, done).flatMap((n) =>
+    objects[n] ? [{ key: keyOf(n), object: objects[n] }] : []
+  );
+  return { asked: keys.map(keyOf), entries, done };
+}
+
+Deno.test("listing: a key is left out if any of its replicas knows that its values were deleted", () => {
+  const old = objectOf("a", "old");
+  const deleted = objectOf("b", null, old);
+  const rewritten = objectOf("c", "new", deleted);
+  const candidates = [1, 2, 3, 4].map((n) => ({ key: keyOf(n), owners: [] }));
+  const [live, gone, back] = [old, deleted, rewritten].map((object) => encodeObject(object));
+  const answers = [
+    answer([1, 2, 3, 4], { 1: live!, 2: live!, 3: gone! }),
+    answer([2, 3], { 2: gone!, 3: back! }),
+  ];
+  const { keys, next } = existing({ keys: candidates, next: null }, answers, "siblings", () => null);
+  assertEquals(keys.map(({ key }) => key[0]), [1, 3]); // no owner has an object of key 4 any more
+  assertEquals(next, null);
+  assertEquals(merge(old, deleted).siblings[0]!.tombstone, true);
+});
+
+Deno.test("listing: if a replica has sent only some of the requested objects, the page ends before the first missing one", () => {
+  const live = encodeObject(objectOf("a", "value"));
+  const all = Object.fromEntries([1, 2, 3, 4, 5].map((n) => [n, live]));
+  const part = { keys: [1, 2, 3, 4, 5].map((n) => ({ key: keyOf(n), owners: [] })), next: keyOf(5) };
+  const found = existing(part, [answer([1, 4, 5], all, 2), answer([2, 3], all)], "siblings", () => null);
+  assertEquals(found.keys.map(({ key }) => key[0]), [1, 2, 3, 4]);
+  assertEquals(found.next, keyOf(4));
+});
+
+Deno.test("listing: each key that holds a value or a Redis collection is listed once, and in order", () => {
+  const byte = fc.constantFrom(0, 1, 2, 254, 255);
+  const clientKey = fc.array(byte, { minLength: 1, maxLength: 2 }).map((bytes) => Uint8Array.from(bytes));
+  const entry = fc.record({ key: clientKey, item: fc.option(fc.nat({ max: 3 })), isDeleted: fc.boolean() });
+  fc.assert(
+    fc.property(
+      fc.uniqueArray(entry, { maxLength: 30, selector: ({ key, item }) => `${key} ${item}` }),
+      fc.integer({ min: 1, max: 4 }),
+      (entries, page) => {
+        const stored = entries.map(({ key, item, isDeleted }) => ({
+          ...{ key: item === null ? storedKeyOf(key) : itemKeyOf(key, 2, keyOf(item)), isDeleted },
+        })).sort((a, b) => compareBytes(a.key, b.key));
+        const list = (after: Uint8Array | null) =>
+          named(
+            rangesAfter(new Uint8Array(0), after).map((range) => {
+              const rest = stored.filter(({ key }) =>
+                (range.after === null || compareBytes(key, range.after) > 0) &&
+                (range.upTo === null || compareBytes(key, range.upTo) <= 0)
+              );
+              const keys = rest.slice(0, page);
+              return {
+                keys: keys.filter(({ isDeleted }) => !isDeleted),
+                next: rest.length > page ? keys.at(-1)!.key : null,
+              };
+            }),
+          );
+        const found: string[] = [];
+        for (let next: Uint8Array | null = null;;) {
+          const part = list(next);
+          found.push(...part.keys.map(({ key }) => toHex(key)));
+          next = part.next;
+          if (next === null) break;
+        }
+        const live = stored.filter(({ isDeleted }) => !isDeleted);
+        const expected = live.map(({ key }) => storedKeyOf(clientKeyOf(key))).sort(compareBytes).map(toHex);
+        assertEquals([...new Set(found)], [...new Set(expected)]);
+        // A key comes twice only if it has a value, and its first items are deleted.
+        for (const name of new Set(found)) {
+          const all = stored.filter(({ key }) => toHex(storedKeyOf(clientKeyOf(key))) === name);
+          const isSimple = all.every(({ key, isDeleted }) => isItemKey(key) ? !isDeleted : isDeleted);
+          if (isSimple) assertEquals(found.filter((one) => one === name).length, 1);
+        }
+      },
+    ),
+    { numRuns: 1_000 },
+  );
+});
+
+Deno.test("listing: page by page, all keys of all partitions are returned in order, and no page is too long", () => {
+  const partitions = fc.array(fc.uniqueArray(fc.integer({ min: 1, max: 250 }), { maxLength: 12 }), {
+    minLength: 1,
+  });
+  const sizes = fc.record({ most: fc.integer({ min: 1, max: 9 }), page: fc.integer({ min: 1, max: 9 }) });
+  fc.assert(fc.property(partitions, sizes, (partitions, { most, page }) => {
+    const sorted = partitions.map((keys) => [...keys].sort((a, b) => a - b));
+    const partOf = (partition: number, after: Uint8Array | null): Part<{ key: Uint8Array }> => {
+      const rest = sorted[partition]!.filter((n) => n > (after?.[0] ?? 0)).map((n) => ({ key: keyOf(n) }));
+      return first({ keys: rest, next: null }, page);
+    };
+    const found: number[][] = sorted.map(() => []);
+    let place = { partition: 0, after: null as Uint8Array | null };
+    while (place.partition < sorted.length) {
+      const { partition, after } = place;
+      const parts = sorted.slice(partition, partition + 3)
+        .map((_, i) => partOf(partition + i, i === 0 ? after : null));
+      const { keys, next } = joined(partition, parts, most);
+      assert(keys.length <= most);
+      assert(next.partition > partition || !equalBytes(next.after!, after ?? new Uint8Array()), "it goes on");
+      // Find out from which partition each key comes: the parts follow each other.
+      const all = parts.flatMap((part, i) => part.keys.map(({ key }) => ({ key, partition: partition + i })));
+      keys.forEach(({ key }, at) => {
+        assertEquals(key, all[at]!.key);
+        found[all[at]!.partition]!.push(key[0]!);
+      });
+      place = next;
+    }
+    assertEquals(found, sorted);
+  }));
+});
+
+Deno.test("listing: the fewer keys the partitions have, the more partitions are read at the same time", () => {
+  assertEquals(lookahead(0, 0, 1000), 1);
+  assertEquals(lookahead(1, 0, 1000), 2);
+  assertEquals(lookahead(100, 0, 1000), 16);
+  assertEquals(lookahead(4, 400, 600), 6);
+  assertEquals(lookahead(4, 400, 10), 1);
+});

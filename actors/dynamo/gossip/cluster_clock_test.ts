@@ -1,0 +1,75 @@
+import { assertEquals } from "../../../storage/util/testing/assert.ts";
+import { ClusterClock } from "./cluster_clock.ts";
+
+const NOW = 5_000;
+const TIME = 1_700_000_000_000;
+const YEARS = 10 * 365 * 86_400_000;
+
+function clockOf(members: Record<string, number>): ClusterClock {
+  const clock = new ClusterClock("self");
+  clock.setMembers(["self", ...Object.keys(members)]);
+  for (const [node, wallMs] of Object.entries(members)) clock.hear(node, wallMs, NOW);
+  return clock;
+}
+
+Deno.test("FAULTS 34: if one of three clocks is ten years off, even this node's own, the time is still correct", () => {
+  for (const wrong of [TIME - YEARS, TIME + YEARS]) {
+    assertEquals(clockOf({ b: TIME, c: wrong }).wallMs(TIME, NOW), TIME);
+    assertEquals(clockOf({ b: TIME, c: TIME }).wallMs(wrong, NOW), TIME);
+  }
+});
+
+Deno.test("cluster clock: if the clocks of two members differ, the earlier time is used", () => {
+  assertEquals(clockOf({ b: TIME + YEARS }).wallMs(TIME, NOW), TIME);
+  assertEquals(clockOf({ b: TIME }).wallMs(TIME + YEARS, NOW), TIME);
+});
+
+Deno.test("cluster clock: if two of three members report very different times, the time is unknown until the third member reports", () => {
+  for (const wrong of [TIME - 300_000, TIME + YEARS]) {
+    const clock = clockOf({ b: wrong });
+    clock.setMembers(["self", "b", "c"]);
+    assertEquals(clock.wallMs(TIME, NOW), null);
+    clock.hear("c", TIME + 1, NOW);
+    assertEquals(clock.wallMs(TIME, NOW), wrong < TIME ? TIME : TIME + 1);
+  }
+  for (const [apartMs, wallMs] of [[5_000, TIME], [5_001, null]] as const) {
+    const clock = clockOf({ b: TIME + apartMs });
+    clock.setMembers(["self", "b", "c"]);
+    assertEquals(clock.wallMs(TIME, NOW), wallMs, `${apartMs} ms apart`);
+  }
+});
+
+Deno.test("cluster clock: it advances with the monotonic clock, even if this node's own clock jumps", () => {
+  const clock = clockOf({ b: TIME, c: TIME });
+  assertEquals(clock.wallMs(TIME + YEARS, NOW + 1_000), TIME + 1_000);
+});
+
+Deno.test("cluster clock: the error that a delayed message causes is corrected by the next faster message", () => {
+  const clock = clockOf({ b: TIME - 30_000, c: TIME - 30_000 });
+  clock.hear("b", TIME + 10, NOW + 10);
+  clock.hear("c", TIME + 10, NOW + 10);
+  assertEquals(clock.wallMs(TIME, NOW), TIME);
+});
+
+Deno.test("cluster clock: the time is unknown until a majority of the members have reported their clocks", () => {
+  const clock = new ClusterClock("self");
+  clock.setMembers(["self", "b", "c", "d", "e"]);
+  clock.hear("x", TIME, NOW);
+  clock.hear("b", TIME, NOW);
+  assertEquals(clock.wallMs(TIME, NOW), null);
+  clock.hear("c", TIME, NOW);
+  assertEquals(clock.wallMs(TIME, NOW), TIME);
+  clock.setMembers(["self", "b", "d", "e"]);
+  assertEquals(clock.wallMs(TIME, NOW), null, "half of the members are not a majority");
+  clock.setMembers(["self"]);
+  assertEquals(clock.wallMs(TIME + 1, NOW), TIME + 1);
+});
+
+Deno.test("cluster clock: the time is unknown if the median of the clocks is before 2020", () => {
+  const BOOT = 10_000;
+  const earliest = Date.UTC(2020, 0, 1);
+  assertEquals([earliest - 1, earliest].map((ms) => clockOf({}).wallMs(ms, NOW)), [null, earliest]);
+  assertEquals(clockOf({}).wallMs(BOOT, NOW), null);
+  assertEquals(clockOf({ b: BOOT, c: BOOT }).wallMs(TIME, NOW), null);
+  assertEquals(clockOf({ b: TIME, c: TIME }).wallMs(BOOT, NOW), TIME);
+});

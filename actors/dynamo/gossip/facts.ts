@@ -1,0 +1,83 @@
+/** The facts that a node tells other nodes and clients about itself. */
+
+import type { NodeId } from "../object/ids.ts";
+import {
+  array,
+  hex,
+  type LaidOut,
+  name,
+  noneAs,
+  option,
+  sentence,
+  struct,
+  u16,
+  u32,
+  u64,
+  u8,
+} from "../../../storage/util/binary.ts";
+import type { Version } from "../../../storage/util/protocol_version.ts";
+
+export const processStart = struct({
+  /** Counts the starts of the node's process, from 1. The node saves this number in its journal. */
+  startNumber: u32,
+  /** A random id that the process chooses when it starts. */
+  bootId: hex(8),
+});
+export type ProcessStart = LaidOut<typeof processStart>;
+
+/** A node's identity and settings, as sent in a handshake. The other side compares them with its own. */
+export const facts = struct({
+  nodeId: hex(16),
+  bootId: hex(8),
+  startNumber: u32,
+  /** The boot ids of the node's earlier starts, the latest first. */
+  pastBootIds: array(u8, hex(8)),
+  clusterId: hex(16),
+  /** The number of partitions Q. */
+  partitions: u32,
+  /** The number of replicas N. */
+  n: u8,
+  epoch: u64,
+  hash: name,
+  cluster: name,
+  address: name,
+});
+export type Facts = LaidOut<typeof facts>;
+
+/** Identifies a node in a handshake. */
+export type Introduction = ProcessStart & Pick<Facts, "nodeId" | "pastBootIds">;
+
+/** The data that this node needs for a handshake. Each handshake reads it anew, because a join changes it. */
+export interface NodeFacts extends Facts {
+  /** The newest protocol version that this node speaks. */
+  readonly version: Version;
+  /**
+   * Detects a peer that runs on an old copy of its disk: such a peer has forgotten some of its own process starts.
+   * Returns a start that this node has seen and that is missing from the peer's handshake; null if there is none.
+   */
+  startForgottenBy(theirs: Introduction): ProcessStart | null;
+  /** Whether this id belongs to a former member. A former member can never join again. */
+  isRemoved(id: NodeId): boolean;
+  /** Whether this id is a member of this node's ring. */
+  isMember(id: NodeId): boolean;
+}
+
+const place = struct({
+  /** The address at which the member is reached, `host:port`. */
+  address: name,
+  zone: name,
+});
+/** The address and the failure zone of a member. */
+export type Place = LaidOut<typeof place>;
+
+/** A node's report about itself and its cluster. Clients get it after the handshake, and again whenever it changes. */
+export const about = struct({
+  members: array(u16, place),
+  clusterId: hex(16),
+  flags: u8,
+  /** Whether every write replaces versions that its client has not seen, and so needs a lease (`last-write-wins`). */
+  isLastWriteWins: option(1),
+  /** Why this node cannot serve requests for keys now, in words; null if it can. */
+  refusing: noneAs(sentence, null, ""),
+});
+export type About = LaidOut<typeof about>;

@@ -1,0 +1,229 @@
+/**
+ * Encodes objects as bytes. The disk, the wire and the hash tree use the same bytes. `storage/FORMAT.md`, "Object",
+ * describes the layout.
+ *
+ * The encoding is canonical: two objects are equal exactly when their bytes are equal. So replicas can be compared
+ * without decoding them. For this reason, and because the bytes may come from a damaged disk or a faulty peer,
+ * {@link decodeObject} accepts only what {@link encodeObject} writes. It does not check the values themselves.
+ * `verifyValues` does that, with the CRC-32C that is stored beside each value.
+ *
+ * Every request runs this code, so it avoids slow calls. Creating a view of the 16 bytes of an id takes 40 ns, and
+ * converting them to a hex string takes 45 ns. So `layout.ts` caches the strings of recent actor ids. Small encodings
+ * share a buffer (`storage/util/slab.ts`).
+ */
+
+import { ByteReader } from "../../../storage/util/byte_reader.ts";
+import { putU16, putU32, putU64 } from "../../../storage/util/bytes.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
+import { Slab } from "../../../storage/util/slab.ts";
+import {
+  actorAt,
+  AGED,
+  EXPIRES,
+  ID_BYTES,
+  OVERWRITE,
+  putActor,
+  putId,
+  SIBLING_BYTES,
+  SIBLING_FLAGS,
+  TALLIED,
+  TOMBSTONE,
+  TYPED,
+  VERSION,
+} from "./layout.ts";
+import { type Clock, type Dot, isCounter } from "./version_vector.ts";
+import { isContentType, type Sibling, sizeBytes, type StoredObject } from "./object.ts";
+import type { ActorId, EncodedObject } from "./ids.ts";
+import { isTally } from "./tally_codec.ts";
+
+const slab = new Slab(64 * 1024, 4 * 1024);
+
+/** Thrown when bytes are not the encoding of an object. */
+export class ObjectFormatError extends Error {
+  override readonly name = "ObjectFormatError";
+}
+
+/** Encodes an object. Small encodings share a buffer, so copy the bytes if they are kept for a long time. */
+export function encodeObject(object: StoredObject): EncodedObject {
+  const { clock, siblings } = object;
+  if (clock.length > 0xffff) {
+    throw new RangeError(`cannot encode a version vector with ${clock.length} entries: the limit is 65535`);
+  }
+  const bytes = slab.take(sizeBytes(object));
+  bytes[0] = VERSION;
+  let at = putU16(bytes, 1, clock.length);
+  for (const { actor, counter } of clock) {
+    at = putActor(bytes, at, actor);
+    at = putU64(bytes, at, counter);
+  }
+  at = putU32(bytes, at, siblings.length);
+  let actorIndex = 0;
+  for (const sibling of siblings) {
+    while (clock[actorIndex]!.actor !== sibling.dot.actor) actorIndex++;
+    at = putSibling(bytes, at, sibling, actorIndex);
+  }
+  return bytes;
+}
+
+function putSibling(
+  bytes: Uint8Array,
+  start: number,
+  sibling: Sibling,
+  actorIndex: number,
+): number {
+  let at = putU64(bytes, putU16(bytes, start, actorIndex), sibling.dot.counter);
+  const flags = flagsOf(sibling);
+  bytes[at++] = flags;
+  at = putU32(bytes, at, sibling.crc32c);
+  at = putU64(bytes, at, sibling.wallMs);
+  at = putU32(bytes, at, sibling.value.length);
+  at = putId(bytes, at, sibling.requestId);
+  if (flags >= EXPIRES) at = putOptions(bytes, at, sibling);
+  bytes.set(sibling.value, at);
+  return at + sibling.value.length;
+}
+
+function flagsOf({ tombstone, isOverwrite, expiresMs, contentType, ageMs, tally }: Sibling): number {
+  return (tombstone ? TOMBSTONE : 0) | (isOverwrite ? OVERWRITE : 0) |
+    (expiresMs === undefined ? 0 : EXPIRES) | (contentType === undefined ? 0 : TYPED) |
+    (ageMs === undefined ? 0 : AGED) | (tally === undefined ? 0 : TALLIED);
+}
+
+/** Writes the optional fields of a sibling. */
+function putOptions(bytes: Uint8Array, start: number, sibling: Sibling): number {
+  const { expiresMs, contentType, ageMs, tally } = sibling;
+  let at = start;
+  if (expiresMs !== undefined) at = putU64(bytes, at, expiresMs);
+  if (contentType !== undefined) {
+    bytes[at++] = contentType.length;
+    for (let i = 0; i < contentType.length; i++) bytes[at++] = contentType.charCodeAt(i);
+  }
+  if (ageMs !== undefined) at = putU64(bytes, at, ageMs);
+  if (tally !== undefined) {
+    at = putU32(bytes, at, tally.length);
+    bytes.set(tally, at);
+    at += tally.length;
+  }
+  return at;
+}
+
+/**
+ * Decodes an object. Its values are views of the bytes, not copies.
+ *
+ * @throws {ObjectFormatError} when the bytes are not a valid encoding of an object.
+ */
+export function decodeObject(bytes: EncodedObject): StoredObject {
+  const reader = new ObjectReader(bytes);
+  const version = reader.u8();
+  if (version !== VERSION) {
+    throw new ObjectFormatError(`the object has format ${version}, and this release reads format ${VERSION}`);
+  }
+  const clock = readClock(reader);
+  const count = reader.u32();
+  if (count * SIBLING_BYTES > reader.left) {
+    throw new ObjectFormatError("the object is too short for its number of siblings");
+  }
+  const siblings = new Array<Sibling>(count);
+  let previous: Dot | null = null;
+  let lastIndex = 0;
+  for (let i = 0; i < count; i++) {
+    const actorIndex = reader.u16();
+    const sibling = readSibling(reader, clock, actorIndex);
+    const { counter } = sibling.dot;
+    if (
+      previous !== null && (actorIndex < lastIndex || actorIndex === lastIndex && counter <= previous.counter)
+    ) {
+      throw new ObjectFormatError("the object has siblings out of order");
+    }
+    siblings[i] = sibling;
+    previous = sibling.dot;
+    lastIndex = actorIndex;
+  }
+  reader.done();
+  return { clock, siblings };
+}
+
+function readClock(reader: ObjectReader): Clock {
+  const count = reader.u16();
+  if (count > LIMITS.clockEntries) {
+    throw new ObjectFormatError(`the version vector has ${count} entries, over ${LIMITS.clockEntries}`);
+  }
+  const clock = new Array<Dot>(count);
+  for (let i = 0; i < count; i++) {
+    const actor = reader.actor();
+    const counter = reader.counter();
+    if (i > 0 && actor <= clock[i - 1]!.actor) {
+      throw new ObjectFormatError("the entries of the version vector are not sorted");
+    }
+    clock[i] = { actor, counter };
+  }
+  return clock;
+}
+
+function readSibling(reader: ObjectReader, clock: Clock, actorIndex: number): Sibling {
+  const dot = readDot(reader, clock, actorIndex);
+  const flags = reader.u8();
+  if (flags > SIBLING_FLAGS) throw new ObjectFormatError(`a sibling has unknown flags ${flags}`);
+  const tombstone = (flags & TOMBSTONE) !== 0;
+  const crc32c = reader.u32();
+  const wallMs = reader.u64();
+  const valueBytes = reader.u32();
+  if (tombstone && (valueBytes > 0 || crc32c > 0)) {
+    throw new ObjectFormatError("the object has a tombstone that contains a value");
+  }
+  const requestId = reader.hex(ID_BYTES);
+  if (flags <= TOMBSTONE) {
+    return { dot, requestId, tombstone, value: reader.view(valueBytes), crc32c, wallMs };
+  }
+  if (flags < EXPIRES) {
+    return { dot, requestId, tombstone, value: reader.view(valueBytes), crc32c, wallMs, isOverwrite: true };
+  }
+  const options = {
+    ...(flags & OVERWRITE && { isOverwrite: true as const }),
+    ...(flags & EXPIRES && { expiresMs: reader.u64() }),
+    ...(flags & TYPED && { contentType: reader.contentType() }),
+    ...(flags & AGED && { ageMs: reader.u64() }),
+    ...(flags & TALLIED && { tally: reader.view(reader.u32()) }),
+  };
+  const { ageMs = -1, tally } = options;
+  if (ageMs >= wallMs) {
+    throw new ObjectFormatError(
+      "a sibling has invalid times: ageMs (first write) is not before wallMs (last change)",
+    );
+  }
+  if (tally !== undefined && !isTally(tally)) {
+    throw new ObjectFormatError("a counter has invalid increments: they cannot be decoded");
+  }
+  return { dot, requestId, tombstone, value: reader.view(valueBytes), crc32c, wallMs, ...options };
+}
+
+function readDot(reader: ObjectReader, clock: Clock, actorIndex: number): Dot {
+  const entry = clock[actorIndex];
+  const counter = reader.counter();
+  if (entry === undefined || counter > entry.counter) {
+    throw new ObjectFormatError("the object has a sibling whose version is missing in the version vector");
+  }
+  // If the version's id equals its actor's entry in the version vector, reuse that entry object to save memory.
+  return counter === entry.counter ? entry : { actor: entry.actor, counter };
+}
+
+/** Reads the fields of an encoded object. Throws an {@link ObjectFormatError} if a field is not valid. */
+class ObjectReader extends ByteReader {
+  counter(): number {
+    const counter = this.u64();
+    return isCounter(counter) ? counter : this.fail("a counter of 0");
+  }
+
+  actor(): ActorId {
+    return actorAt(this.source, this.advance(ID_BYTES));
+  }
+
+  contentType(): string {
+    const text = this.text(this.u8());
+    return isContentType(text) ? text : this.fail("a content type that is not valid");
+  }
+
+  override fail(problem: string): never {
+    throw new ObjectFormatError(problem);
+  }
+}

@@ -1,0 +1,120 @@
+/**
+ * A context tells what a client has seen of a key. The client gets a context with each answer, and sends it with its
+ * next write.
+ *
+ * A client that has read a key has seen a whole object, and the object's clock describes that. A client that has
+ * written a key has seen what its previous context covers, and its own write. A clock cannot always describe that: the
+ * entry (s, 5) also covers the version (s, 4), which may be a sibling that the client has never read. So a context may
+ * name one single write in addition to its clock. The context of a counter also has the increments that the client has
+ * seen, so that a replica can tell them from later ones (`tally.ts`).
+ *
+ * A write with a damaged context, or with the context of another key, would silently replace values that the client
+ * never saw. So a context ends with a checksum over the cluster, the key and the other fields, and a context with a
+ * wrong checksum is refused. The count and the entries are encoded as in RLDB, the project that denamo started from:
+ *
+ * | size | field |
+ * | --- | --- |
+ * | 4 | number of clock entries, at most `LIMITS.clockEntries`. Plus 2^31 if there is a tally |
+ * | 32 each | actor id (16), counter (16), ascending by actor id, counters 1 to 2^53-1 |
+ * | 32 or 0 | the same fields for the one write that was seen in addition to the clock |
+ * | T + 4 or 0 | the increments of a counter (a tally: see `storage/FORMAT.md`), and their size T |
+ * | 4 | CRC-32C of the cluster id in UTF-8, a zero byte, the key, and everything above |
+ *
+ * Numbers are big-endian. A client that has seen nothing has an empty context of no bytes. The CRC accepts the
+ * context of another key once in 2^32 times. It does not stop a client that forges contexts on purpose, but such a
+ * client could simply delete the key instead.
+ */
+
+import { encodeUtf8, putU32, putU64, u32At, u64At } from "../../../storage/util/bytes.ts";
+import { crc32c } from "../../../storage/util/crc32c.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
+import { Slab } from "../../../storage/util/slab.ts";
+import { type Clock, type Dot, EMPTY_CLOCK, isCounter } from "./version_vector.ts";
+import { actorAt, ID_BYTES, putActor } from "./layout.ts";
+import { isTally } from "./tally_codec.ts";
+
+const COUNT_BYTES = 4;
+const ENTRY_BYTES = 32;
+const CHECKSUM_BYTES = 4;
+/** A flag in the entry count of an encoded context. It is set if the context also lists a counter's increments. */
+const TALLIED = 2 ** 31;
+const SEPARATOR = Uint8Array.of(0);
+const slab = new Slab(4 * 1024, 1024);
+
+/** Caches the most recently used cluster id and its checksum, because encoding the id takes time. */
+let cluster = { id: "", seed: crc32c(SEPARATOR) };
+
+/** Calculates the checksum of an encoded context, without its last four bytes, where the checksum is stored. */
+function checksum(bytes: Uint8Array, key: Uint8Array, clusterId: string): number {
+  if (cluster.id !== clusterId) {
+    cluster = { id: clusterId, seed: crc32c(SEPARATOR, crc32c(encodeUtf8(clusterId))) };
+  }
+  return crc32c(bytes, crc32c(key, cluster.seed), 0, bytes.length - CHECKSUM_BYTES);
+}
+
+/** What a client has seen of a key. */
+export interface Seen {
+  /** The client has seen all versions that this clock includes. */
+  readonly clock: Clock;
+  /** The client's own last write to the key. The client has seen it, although `clock` may not include it. */
+  readonly own?: Dot;
+  /** If the key is a counter: the increments that the client has seen. See {@link seenTally}. */
+  readonly tally?: Uint8Array;
+}
+
+export function encodeContext({ clock, own, tally }: Seen, key: Uint8Array, clusterId: string): Uint8Array {
+  const dots = own === undefined ? clock : [...clock, own];
+  if (dots.length === 0) return new Uint8Array(0);
+  const tallyBytes = tally === undefined ? 0 : tally.length + COUNT_BYTES;
+  const bytes = slab.take(COUNT_BYTES + ENTRY_BYTES * dots.length + tallyBytes + CHECKSUM_BYTES);
+  let at = putU32(bytes, 0, clock.length + (tally === undefined ? 0 : TALLIED));
+  for (const { actor, counter } of dots) {
+    at = putActor(bytes, at, actor);
+    at = putU64(bytes, at + 8, counter);
+  }
+  if (tally !== undefined) {
+    bytes.set(tally, at);
+    at = putU32(bytes, at + tally.length, tally.length);
+  }
+  putU32(bytes, at, checksum(bytes, key, clusterId));
+  return bytes;
+}
+
+/** Decodes a context. Returns null if the context is damaged, or belongs to another key or cluster. */
+export function decodeSeen(bytes: Uint8Array, key: Uint8Array, clusterId: string): Seen | null {
+  if (bytes.length === 0) return { clock: EMPTY_CLOCK };
+  if (bytes.length < COUNT_BYTES + ENTRY_BYTES + CHECKSUM_BYTES) return null;
+  if (u32At(bytes, bytes.length - CHECKSUM_BYTES) !== checksum(bytes, key, clusterId)) return null;
+  const first = u32At(bytes, 0);
+  const count = first % TALLIED;
+  if (count > LIMITS.clockEntries) return null;
+  if (first !== count) return withTally(bytes, count);
+  return seenIn(bytes, count, bytes.length - CHECKSUM_BYTES);
+}
+
+function withTally(bytes: Uint8Array, count: number): Seen | null {
+  const end = bytes.length - CHECKSUM_BYTES - COUNT_BYTES;
+  const tally = bytes.subarray(Math.max(0, end - u32At(bytes, end)), end);
+  const seen = seenIn(bytes, count, end - tally.length);
+  return seen !== null && isTally(tally) ? { ...seen, tally } : null;
+}
+
+/**
+ * Decodes the version vector of a client's context, which has `count` entries. An optional extra entry may follow, up
+ * to the offset `end`. That entry identifies the client's own last write.
+ */
+function seenIn(bytes: Uint8Array, count: number, end: number): Seen | null {
+  const dots = (end - COUNT_BYTES) / ENTRY_BYTES;
+  if (dots !== count && dots !== count + 1) return null;
+  const clock: Dot[] = [];
+  for (let i = 0; i < dots; i++) {
+    const at = COUNT_BYTES + ENTRY_BYTES * i;
+    const actor = actorAt(bytes, at);
+    const counter = u64At(bytes, at + ID_BYTES + 8);
+    if (u64At(bytes, at + ID_BYTES) !== 0 || !isCounter(counter)) return null;
+    if (i === count) return { clock, own: { actor, counter } };
+    if (i > 0 && actor <= clock[i - 1]!.actor) return null;
+    clock.push({ actor, counter });
+  }
+  return { clock };
+}

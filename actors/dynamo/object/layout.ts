@@ -1,0 +1,104 @@
+/**
+ * The layout of an encoded object: sizes, positions and flags, and how ids are read and written. `storage/FORMAT.md`,
+ * "Object", explains it.
+ */
+
+import { u32At } from "../../../storage/util/bytes.ts";
+import type { ActorId, RequestId } from "./ids.ts";
+
+/** The version of the encoding. It is the first byte of an object. */
+export const VERSION = 3;
+
+export const ID_BYTES = 16;
+const ID_DIGITS = 2 * ID_BYTES;
+
+/** Position of the version vector's entries in an encoded object, after the format version and the entry count. */
+export const CLOCK_AT = 3;
+/** Bytes of an entry of a version vector: actor id and counter. */
+export const CLOCK_ENTRY_BYTES: number = ID_BYTES + 8;
+/** Bytes of an object without its clock entries and its siblings. */
+export const OBJECT_BYTES: number = CLOCK_AT + 4;
+
+// Positions of the fields in a sibling.
+export const FLAGS_AT = 10;
+/** Position of the value's CRC-32C within an encoded sibling. */
+export const CRC_AT = 11;
+/** Position of the creation time within an encoded sibling. */
+export const TIME_AT = 15;
+/** Position of the value's length within an encoded sibling. */
+export const LENGTH_AT = 23;
+export const REQUEST_AT = 27;
+/** Bytes of a sibling without its optional fields and its value. */
+export const SIBLING_BYTES: number = REQUEST_AT + ID_BYTES;
+
+// Flags of a sibling. Each flag except the first two says that an optional field follows.
+export const TOMBSTONE = 1;
+/** Flag of a sibling: its write was to replace all values of the key. */
+export const OVERWRITE = 2;
+/** Flag of a sibling: an optional field holds the time at which the value expires. */
+export const EXPIRES = 4;
+/** Flag of a sibling: an optional field holds the content type, after its length (one byte). */
+export const TYPED = 8;
+/** Flag of a sibling: an optional field holds the time at which the value was written. */
+export const AGED = 16;
+/** Flag of a sibling: an optional field holds the increments of a counter, after their length (four bytes). */
+export const TALLIED = 32;
+export const TIME_BYTES = 8;
+export const SIBLING_FLAGS: number = TOMBSTONE | OVERWRITE | EXPIRES | TYPED | AGED | TALLIED;
+
+/** Returns the position of a sibling's value. `at` is the position of its optional fields. */
+export function valueAt(bytes: Uint8Array, at: number, flags: number): number {
+  if (flags & EXPIRES) at += TIME_BYTES;
+  if (flags & TYPED) at += 1 + bytes[at]!;
+  if (flags & AGED) at += TIME_BYTES;
+  if (flags & TALLIED) at += 4 + u32At(bytes, at);
+  return at;
+}
+
+/** Returns the value (0 to 15) of the hex digit at position `at` of `id`. */
+function digitAt(id: string, at: number): number {
+  const code = id.charCodeAt(at);
+  return (code & 15) + 9 * (code >> 6);
+}
+
+/** Writes an id, and returns the position after it. This loop takes 50 ns; `fromHex` would take 390 ns. */
+export function putId(bytes: Uint8Array, at: number, id: ActorId | RequestId): number {
+  if (id.length !== ID_DIGITS) throw new RangeError(`an id must have ${ID_DIGITS} digits, not ${id.length}`);
+  for (let i = 0; i < ID_DIGITS; i += 2) {
+    bytes[at++] = digitAt(id, i) << 4 | digitAt(id, i + 1);
+  }
+  return at;
+}
+
+/**
+ * A cache of recent actor ids. This array holds their bytes, and `seenActors` holds their hex strings. The last byte of
+ * an id selects its slot. Different ids can share a slot, so a lookup must compare all bytes.
+ */
+const seenIds = new Uint8Array(256 * ID_BYTES);
+const seenActors: ActorId[] = new Array(256).fill("0".repeat(ID_DIGITS));
+
+/** Reads an actor id. The same few actors occur again and again, so most ids come from the cache. */
+export function actorAt(bytes: Uint8Array, at: number): ActorId {
+  const slot = bytes[at + ID_BYTES - 1]!;
+  const seenAt = slot * ID_BYTES;
+  for (let i = 0; i < ID_BYTES; i++) {
+    if (bytes[at + i] !== seenIds[seenAt + i]) {
+      const id = bytes.subarray(at, at + ID_BYTES);
+      seenIds.set(id, seenAt);
+      return seenActors[slot] = id.toHex();
+    }
+  }
+  return seenActors[slot]!;
+}
+
+/** Writes an actor id, and returns the position after it. Most ids come from the cache, as in {@link actorAt}. */
+export function putActor(bytes: Uint8Array, at: number, actor: ActorId): number {
+  const slot = digitAt(actor, ID_DIGITS - 2) << 4 | digitAt(actor, ID_DIGITS - 1);
+  const seenAt = slot * ID_BYTES;
+  if (seenActors[slot] !== actor) {
+    putId(seenIds, seenAt, actor);
+    seenActors[slot] = actor;
+  }
+  for (let i = 0; i < ID_BYTES; i++) bytes[at + i] = seenIds[seenAt + i]!;
+  return at + ID_BYTES;
+}

@@ -1,0 +1,374 @@
+/**
+ * An object holds the current versions of one key. This module decides which of them are replaced by a new version.
+ *
+ * The problem: any node may accept a write, so two clients may write the same key without having seen each other's
+ * write. Then both values must be kept, as siblings, until a client reads both and writes the key again. But if a
+ * client has seen a value before it writes the key, the new value must replace the old one. Every replica must tell the
+ * two cases apart from the versions alone, in whatever order they arrive. Wall clocks cannot do that: they would keep
+ * only the last of two concurrent writes.
+ *
+ * A naive attempt: give each value a version vector. This is the vector that the writer had read, but with a new number
+ * for the server that accepts the write (Dynamo, section 4.4). Clients A and B have read nothing, and both write at
+ * server s. A's value gets {s: 1}. If B's value gets {s: 2}, it replaces A's value, which B never saw. If both values
+ * are kept under {s: 2}, a client that has seen only one of them cannot say which one. So no write may replace them,
+ * and siblings pile up (Riak's sibling explosion). One number per server cannot express "2, but not 1".
+ *
+ * The idea: dotted version vectors (Preguiça, Baquero, Almeida, Fonte, Gonçalves 2010, "Dotted Version Vectors:
+ * Efficient Causality Tracking for Distributed Key-Value Stores"; Almeida et al. 2014, "Scalable and Accurate Causality
+ * Tracking for Eventually Consistent Stores", section 5). Each value is named by a dot of its own: (s, 2) is the second
+ * version that server s created. The object has one version vector, its clock, which covers all dots that the object
+ * knows about. If the clock covers a dot, but no sibling has that dot, the value with that dot was replaced. So
+ *  - a write with a context replaces exactly the siblings whose dots the context covers ({@link createVersion});
+ *  - a merge keeps a sibling if the other side has it too, or if the other side's clock does not cover it
+ *    (`merge.ts`).
+ * The siblings are then exactly the concurrent writes, and the clock has one entry per server.
+ *
+ * The gap rule: a clock entry (s, 2) also says that the replica knows what became of version (s, 1). So a replica that
+ * holds dot (s, n) of a key must also hold every earlier version of s for that key, or know that it was replaced.
+ * Therefore a coordinator merges a write into its own object first, and sends the whole merged object. For the same
+ * reason a server that may have forgotten which dots it issued must take a new actor id (`dots.ts`). Otherwise the
+ * clocks of other replicas would already cover its new dots, and its writes would vanish at the first merge.
+ * `object_history_test.ts` breaks each of these rules on purpose, and shows that siblings go missing.
+ *
+ * Deletes: a delete creates a tombstone, which is a version like any other. Without it, replicas could not tell that
+ * the old value was replaced.
+ *
+ * Re-sent writes: if a coordinator does not answer, the sender cannot know whether it has created a version. So the
+ * sender makes another attempt with the same request id, and one write could become two siblings. To prevent that, only
+ * the first attempt gets a dot of the store. A re-sent attempt gets the dot (request id, number of the attempt). This
+ * entry of the clock is the retry marker. It replaces all earlier attempts:
+ *  - earlier re-sent attempts, because their dots have the same actor and a lower number;
+ *  - the first attempt, because a sibling is dropped if its request id has a marker ({@link isAbandoned}).
+ * A marker is forgotten like every other clock entry (`history.ts`). The marker alone does not keep a `set` from losing
+ * writes: `actors/dynamo/quorum/attempts.ts` explains why each attempt also has a lease.
+ */
+
+import { crc32c } from "../../../storage/util/crc32c.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
+import {
+  type Clock,
+  compareDots,
+  counterOf,
+  covers,
+  descends,
+  type Dot,
+  EMPTY_CLOCK,
+  join,
+  withDot,
+} from "./version_vector.ts";
+import type { Seen } from "./context.ts";
+import type { RequestId } from "./ids.ts";
+import { CLOCK_ENTRY_BYTES, OBJECT_BYTES, SIBLING_BYTES, TIME_BYTES } from "./layout.ts";
+import { ageOf, countedVersionOf, isCounting, seenTally, tallyAfter, versionOf } from "./tally.ts";
+
+/** One version of a key. Its unique id is `dot`: on all replicas, versions with the same id have the same value. */
+export interface Sibling {
+  /** The id of the version. */
+  readonly dot: Dot;
+  /** The id of the client write that created the version. */
+  readonly requestId: RequestId;
+  /** Whether the version is a delete. */
+  readonly tombstone: boolean;
+  /** The value; empty for a tombstone. */
+  readonly value: Uint8Array;
+  /** CRC-32C of `value`, as the writer calculated it; 0 for a tombstone. */
+  readonly crc32c: number;
+  /**
+   * When the version was created, in milliseconds since the Unix epoch, by the coordinator's wall clock. The time is
+   * raised if necessary, so that it is later than every version of the key that the coordinator knew. The policy
+   * `last-write-wins` uses it to pick the newest value.
+   */
+  readonly wallMs: number;
+  /** When the value expires, if ever: milliseconds since the Unix epoch, by the time that the members agree on. */
+  readonly expiresMs?: number;
+  /** The media type of the value, as its writer gave it. */
+  readonly contentType?: string;
+  /** When the value was first written. Only set if this version just changed the expiry or deleted an expired value. */
+  readonly ageMs?: number;
+  /**
+   * Set if the write was to replace all values of the key, and a quorum had told it which there
+   * are. It wins against a concurrent change of an older value's expiry time (`conflicts.ts`).
+   */
+  readonly isOverwrite?: true;
+  /** The increments that are added to the value of a counter, as `tally_codec.ts` encodes them. */
+  readonly tally?: Uint8Array;
+}
+
+/** Everything that a replica knows about one key. */
+export interface StoredObject {
+  /** The version vector of the object. It includes all siblings, and all versions that are known to be replaced. */
+  readonly clock: Clock;
+  /** The current versions of the key, sorted by {@link Sibling.dot}. Without any, the key is deleted. */
+  readonly siblings: readonly Sibling[];
+}
+
+/** A client write, as input to {@link createVersion}. `dot` is the store's next id, and must be unused. */
+export interface Write extends Pick<Sibling, "dot" | "requestId" | "crc32c" | "wallMs"> {
+  /** The number of this attempt to make the write. 0 or absent: no earlier attempt can have created a version. */
+  readonly attempt?: number | undefined;
+  /** The versions that the writer had seen, as a version vector. The write replaces these versions. */
+  readonly context: Clock;
+  /** The writer's own last write to the key. The writer has seen it, although `context` may not include it. */
+  readonly own?: Dot | undefined;
+  /**
+   * Only set for an overwrite ({@link Sibling.isOverwrite}): the latest write time that its read has found, or 0. The
+   * new version gets a later one.
+   */
+  readonly afterMs?: number | undefined;
+  /** For a counter, the encoded increments that the writer had seen. This write removes them from the counter's sum. */
+  readonly tally?: Uint8Array | undefined;
+  /** The value, or null to delete the key. The value is not copied. */
+  readonly value: Uint8Array | null;
+  /** See {@link Sibling.expiresMs}. */
+  readonly expiresMs?: number | undefined;
+  /** See {@link Sibling.contentType}. */
+  readonly contentType?: string | undefined;
+  /**
+   * The original write time of the stored value, in milliseconds since the Unix epoch. Only set if this write changes a
+   * value's expiry time or deletes an expired value. The new version keeps the original time, so it loses against a
+   * concurrent write of a new value. An expiry change of a counter ignores `value`.
+   */
+  readonly ageMs?: number | undefined;
+  /**
+   * Whether this write is an increment: `value` is the amount to add, as decimal text. An increment ignores `context`,
+   * and replaces exactly the versions that the replica holds.
+   */
+  readonly adds?: boolean | undefined;
+  /** For an increment: the cluster's time when its sender read the counter. Expiry is judged at this time. */
+  readonly nowMs?: number | undefined;
+  /** Whether the write imports a sibling. The object may then become as large as merges can make it. */
+  readonly isImport?: boolean | undefined;
+}
+
+/** The result of {@link createVersion}: the key's new object, and the id of the new version in it. */
+export type VersionOutcome =
+  | { readonly ok: true; readonly object: StoredObject; readonly dot: Dot }
+  | {
+    readonly ok: false;
+    readonly code: "too-many-siblings" | "too-large" | "future-dot" | "not-a-number" | "superseded";
+    readonly message: string;
+  };
+
+const NO_BYTES = new Uint8Array(0);
+/** The object of a key that does not exist. */
+const NOTHING: StoredObject = { clock: EMPTY_CLOCK, siblings: [] };
+
+/**
+ * Creates a version from a client write and adds it to `local`, the object that the replica holds (null if it holds
+ * none). The new version replaces the siblings that the client had seen, according to the context of the write.
+ *
+ * Only this function enforces the limits. It refuses a write only if the write increases the number of siblings, the
+ * number of clock entries or the size of the object, and the result exceeds the limit. So clients can still make a
+ * large object smaller. The error `future-dot` means that the object or the context already includes the new dot. The
+ * store has then forgotten which dots it has used (FAULTS 26, Riak's kv679), and must take a new actor id. The error
+ * `superseded` means that this attempt or a later one has already created a version.
+ *
+ * @example
+ * ```ts
+ * import { createVersion } from "./object.ts";
+ * import { crc32c } from "../../../storage/util/crc32c.ts";
+ * import { assert } from "@std/assert";
+ *
+ * const write = (n: number) => {
+ *   const value = Uint8Array.of(n);
+ *   const dot = { actor: "a", counter: n };
+ *   return { context: [], value, crc32c: crc32c(value), requestId: `${n}`.padStart(32, "0"), wallMs: 0, dot };
+ * };
+ * const one = createVersion(null, write(1));
+ * if (!one.ok) throw new Error(one.message);
+ * const two = createVersion(one.object, write(2)); // no context: concurrent
+ * if (!two.ok) throw new Error(two.message);
+ * assert(two.object.siblings.length === 2);
+ * const three = createVersion(two.object, { ...write(3), context: two.object.clock });
+ * assert(three.ok && three.object.siblings.length === 1);
+ * ```
+ */
+export function createVersion(local: StoredObject | null, write: Write): VersionOutcome {
+  const held = local ?? NOTHING;
+  const { siblings } = held;
+  const known = join(held.clock, write.context);
+  if (covers(known, write.dot)) {
+    const { counter, actor } = write.dot;
+    const message = `the store has used the version number ${counter} of actor ${actor} before`;
+    return { ok: false, code: "future-dot", message };
+  }
+  if (isSuperseded(write, known, siblings)) {
+    const message = "this attempt of the write, or a later one, has already created a version";
+    return { ok: false, code: "superseded", message };
+  }
+  const named = nameAttempt(write, known);
+  // The version comes after the values that its writer has read, even if this replica lacks them and its clock is slow.
+  const readMs = write.ageMs ?? write.afterMs ?? -1;
+  const wallMs = Math.min(
+    Number.MAX_SAFE_INTEGER,
+    Math.max(0, Math.trunc(write.wallMs), 1 + newestOf(siblings), 1 + readMs),
+  );
+  // A counter's new version copies the increments of the versions that it replaces. So it may replace only versions
+  // that this replica holds. Replacing a version that is stored elsewhere would lose that version's increments.
+  // A replica that lacks versions of the context changes a counter's expiry time by writing the sum as a plain value.
+  const isCount = write.adds ||
+    write.ageMs !== undefined && write.value !== null && isCounting(siblings) &&
+      descends(held.clock, write.context);
+  const count = isCount ? countedVersionOf(siblings, named, wallMs) : null;
+  if (count === "not-a-number") {
+    const message = "the value is not a number, or the sum would be too large";
+    return { ok: false, code: count, message };
+  }
+  const { dot } = named;
+  const clock = withDot(count === null ? known : held.clock, dot);
+  const seen: Seen = write.own === undefined
+    ? { clock: write.context }
+    : { clock: write.context, own: write.own };
+  const gone = siblings.filter((one) =>
+    count !== null || hasSeen(seen, one) || one.dot.actor === write.requestId ||
+    isAbandoned(clock, one)
+  );
+  const version = count ??
+    versionOf(named, tallyAfter(gone, write, wallMs), wallMs, isOverwrite(write, gone));
+  const object: StoredObject = {
+    clock,
+    siblings: gone.length === siblings.length
+      ? [version]
+      : [...siblings.filter((one) => !gone.includes(one)), version].sort((a, b) => compareDots(a.dot, b.dot)),
+  };
+  return limitExceeded(held, object, write) ?? { ok: true, object, dot };
+}
+
+/** Whether a sibling is the first attempt of a write that was re-sent: the clock has a retry marker for its request. */
+export function isAbandoned(clock: Clock, { dot, requestId }: Sibling): boolean {
+  return requestId !== dot.actor && counterOf(clock, requestId) > 0;
+}
+
+/** Whether this attempt of a write, or a later one, has already created a version. */
+function isSuperseded(
+  { requestId, attempt = 0 }: Write,
+  known: Clock,
+  siblings: readonly Sibling[],
+): boolean {
+  if (counterOf(known, requestId) >= Math.max(1, attempt)) return true;
+  return attempt === 0 && siblings.some((sibling) => sibling.requestId === requestId);
+}
+
+/**
+ * Gives a re-sent attempt its retry marker as its dot. If the clock has no room for more markers, the attempt counts as
+ * a write of its own, under the store's id. An earlier attempt may then stay as a sibling, but nothing is lost.
+ */
+function nameAttempt(write: Write, known: Clock): Write {
+  const { requestId, attempt = 0, dot } = write;
+  if (attempt === 0) return write;
+  if (known.length >= LIMITS.markedClockEntries) return { ...write, requestId: dot.actor };
+  return { ...write, dot: { actor: requestId, counter: attempt } };
+}
+
+/** Whether a write makes an overwrite. A change of the expiry time does. An expiry keeps what its value was. */
+function isOverwrite({ value, ageMs, afterMs }: Write, gone: readonly Sibling[]): boolean {
+  if (ageMs === undefined) return afterMs !== undefined;
+  return value !== null || gone.some((one) => one.isOverwrite && ageOf(one) === ageMs);
+}
+
+/** Whether a client has seen this sibling. */
+export function hasSeen({ clock, own }: Seen, { dot }: Sibling): boolean {
+  return covers(clock, dot) || own !== undefined && compareDots(dot, own) === 0;
+}
+
+/** Returns the versions that a client has seen after it has read this object. */
+export function seenIn({ clock, siblings }: StoredObject): Seen {
+  const tally = seenTally(siblings, 0);
+  return tally === undefined ? { clock } : { clock, tally };
+}
+
+/** Returns what a client has seen after its write: the versions in `before`, and the new version `own`. */
+export function seenAfter(object: StoredObject, before: Seen, own: Dot): Seen {
+  return object.siblings.length === 1 ? seenIn(object) : { ...before, own };
+}
+
+/** Returns the object with a tombstone in place of each value, for readers that need only the versions. */
+export function withoutValues(object: StoredObject): StoredObject {
+  const siblings = object.siblings.map((one) => ({ ...one, tombstone: true, value: NO_BYTES, crc32c: 0 }));
+  return { ...object, siblings };
+}
+
+/** The creation time of the newest sibling; -1 if there is none. */
+function newestOf(siblings: readonly Sibling[]): number {
+  let newest = -1;
+  for (const { wallMs } of siblings) newest = Math.max(newest, wallMs);
+  return newest;
+}
+
+/**
+ * Returns an error if a write grows the object beyond a limit, else null. A delete may exceed the limit on bytes, so
+ * that a client can always remove a value.
+ */
+function limitExceeded(before: StoredObject, after: StoredObject, write: Write): VersionOutcome | null {
+  const mostSiblings = write.isImport ? LIMITS.importedSiblings : LIMITS.siblings;
+  const mostBytes = write.isImport ? LIMITS.importedObjectBytes : LIMITS.objectBytes;
+  const siblings = after.siblings.length;
+  if (siblings > mostSiblings && siblings > before.siblings.length) {
+    const message = `the key has its limit of ${mostSiblings} siblings: read it, and write with its context`;
+    return { ok: false, code: "too-many-siblings", message };
+  }
+  const entries = after.clock.length;
+  if (entries > LIMITS.newClockEntries && entries > before.clock.length) {
+    const message = `the version vector would have ${entries} entries, over ${LIMITS.newClockEntries}`;
+    return { ok: false, code: "too-large", message };
+  }
+  const size = sizeBytes(after);
+  if (write.value !== null && size > mostBytes && size > sizeBytes(before)) {
+    const message = `the key's siblings would take ${size} bytes together, over ${mostBytes}`;
+    return { ok: false, code: "too-large", message };
+  }
+  return null;
+}
+
+/** One current value of a key, as a reader gets it. */
+export interface SiblingValue {
+  /** The value. */
+  readonly value: Uint8Array;
+  /** See {@link Sibling.crc32c}. */
+  readonly crc32c: number;
+  /**
+   * When the value was written, in milliseconds since the Unix epoch, by the wall clock of its coordinator. It stays
+   * the same if a client later changes only the time at which the value expires.
+   */
+  readonly writtenMs: number;
+  /** See {@link Sibling.expiresMs}. */
+  readonly expiresMs?: number;
+  /** See {@link Sibling.contentType}. */
+  readonly contentType?: string;
+}
+
+/** Returns the value of a sibling for a reader. */
+export function valueOf(sibling: Sibling): SiblingValue {
+  const { value, crc32c, expiresMs, contentType } = sibling;
+  return {
+    value,
+    crc32c,
+    writtenMs: ageOf(sibling),
+    ...(expiresMs !== undefined && { expiresMs }),
+    ...(contentType !== undefined && { contentType }),
+  };
+}
+
+/** Whether a text can be the content type of a value: 1 to 255 printable characters of ASCII. */
+export function isContentType(text: string): boolean {
+  return /^[ -~]{1,255}$/.test(text);
+}
+
+/** Whether every value still matches the CRC-32C that its writer calculated. */
+export function verifyValues(object: StoredObject): boolean {
+  for (const sibling of object.siblings) if (crc32c(sibling.value) !== sibling.crc32c) return false;
+  return true;
+}
+
+/** The size of the object's encoding (`codec.ts`) in bytes. */
+export function sizeBytes(object: StoredObject): number {
+  let size = OBJECT_BYTES + CLOCK_ENTRY_BYTES * object.clock.length;
+  for (const { value, expiresMs, contentType, ageMs, tally } of object.siblings) {
+    size += SIBLING_BYTES + value.length;
+    if (expiresMs !== undefined) size += TIME_BYTES;
+    if (contentType !== undefined) size += 1 + contentType.length;
+    if (ageMs !== undefined) size += TIME_BYTES;
+    if (tally !== undefined) size += 4 + tally.length;
+  }
+  return size;
+}

@@ -1,0 +1,185 @@
+/**
+ * Tests single operations on objects. `retry_marker_test.ts` tests re-sent writes, and `object_history_test.ts` tests
+ * whole histories.
+ *
+ * @module
+ */
+
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import { crc32c } from "../../../storage/util/crc32c.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
+import { type Dot, EMPTY_CLOCK, withDot } from "./version_vector.ts";
+import {
+  createVersion,
+  seenAfter,
+  type StoredObject,
+  verifyValues,
+  withoutValues,
+  type Write,
+} from "./object.ts";
+import { includes, merge } from "./merge.ts";
+import { clockOf, liveValues } from "./testing/objects.ts";
+
+const A = "a".repeat(32);
+const B = "b".repeat(32);
+const C = "c".repeat(32);
+const at = (actor: string, counter: number): Dot => ({ actor, counter });
+const request = (n: number) => `${n}`.padStart(32, "0");
+
+function write(n: number, dot: Dot, over: Partial<Write> = {}): Write {
+  const value = over.value === undefined ? new TextEncoder().encode(`bar${n}`) : over.value;
+  const crc = value === null ? 0 : crc32c(value);
+  return { context: EMPTY_CLOCK, value, crc32c: crc, requestId: request(n), wallMs: n, dot, ...over };
+}
+
+function created(local: StoredObject | null, write: Write): StoredObject {
+  const outcome = createVersion(local, write);
+  assert(outcome.ok);
+  return outcome.object;
+}
+
+const dotsOf = (object: StoredObject) => object.siblings.map(({ dot }) => `${dot.actor[0]}${dot.counter}`);
+
+Deno.test("FAULTS 29: a write whose context is older than a delete is kept, and brings no deleted value back", () => {
+  const one = created(null, write(1, at(A, 1)));
+  const deleted = created(one, write(2, at(A, 2), { value: null, context: one.clock }));
+  assertEquals(liveValues(deleted), []);
+  const stale = created(deleted, write(3, at(A, 3), { context: one.clock }));
+  assertEquals(dotsOf(stale), ["a2", "a3"]);
+  assertEquals(liveValues(stale).map((live) => new TextDecoder().decode(live.value)), ["bar3"]);
+  assertEquals(merge(stale, one), stale);
+});
+
+Deno.test("FAULTS 32: two writes with the same context through one coordinator become two siblings", () => {
+  const one = created(null, write(1, at(A, 1)));
+  const two = created(one, write(2, at(A, 2), { context: one.clock }));
+  const three = created(two, write(3, at(A, 3), { context: one.clock }));
+  assertEquals(dotsOf(three), ["a2", "a3"]);
+  assert(verifyValues(three));
+});
+
+Deno.test("FAULTS 26: a write is refused if the object or the context already contains its new version id (dot)", () => {
+  const five = created(null, write(1, at(A, 5)));
+  for (const dot of [at(A, 5), at(A, 4)]) {
+    const refused = createVersion(five, write(2, dot));
+    assert(!refused.ok && refused.code === "future-dot");
+    const byContext = createVersion(null, write(2, dot, { context: five.clock }));
+    assert(!byContext.ok && byContext.code === "future-dot");
+  }
+});
+
+Deno.test("FAULTS 28: above the sibling limit, writes that add a sibling are refused, but merges are not", () => {
+  let full: StoredObject | null = null;
+  for (let n = 1; n <= LIMITS.siblings; n++) full = created(full, write(n, at(A, n)));
+  assert(full !== null);
+  const refused = createVersion(full, write(999, at(A, 999)));
+  assert(!refused.ok && refused.code === "too-many-siblings");
+  let other: StoredObject | null = null;
+  for (let n = 1; n <= LIMITS.siblings; n++) other = created(other, write(1000 + n, at(B, n)));
+  assert(other !== null);
+  const over = merge(full, other);
+  assertEquals(over.siblings.length, 2 * LIMITS.siblings);
+  const exchanged = created(over, write(4000, at(A, 4000), { context: clockOf(at(A, 1)) }));
+  assertEquals(exchanged.siblings.length, 2 * LIMITS.siblings, "as many as before are not refused either");
+  const half = created(over, write(5000, at(A, 5000), { context: clockOf(at(A, 50)) }));
+  assertEquals(half.siblings.length, 2 * LIMITS.siblings - 49, "fewer than before is never refused");
+  const resolved = created(half, write(5001, at(A, 5001), { context: half.clock }));
+  assertEquals(resolved.siblings.length, 1);
+});
+
+Deno.test("limits: a write is refused if it makes an object too large, unless the object was even larger before", () => {
+  const sized = (bytes: number) => ({ value: new Uint8Array(bytes), crc32c: 0 });
+  const header = 7 + 24 + 43;
+  const most = created(null, write(1, at(A, 1), sized(LIMITS.objectBytes - header)));
+  const refused = createVersion(null, write(1, at(A, 1), sized(LIMITS.objectBytes - header + 1)));
+  assert(!refused.ok && refused.code === "too-large");
+  assertEquals(createVersion(most, write(2, at(A, 2))).ok, false);
+  const small = created(null, write(3, at(C, 1), sized(99)));
+  const over = merge(merge(most, created(null, write(2, at(B, 1), sized(9)))), small);
+  const shrunk = created(over, write(4, at(C, 2), { ...sized(9), context: small.clock }));
+  assertEquals(dotsOf(shrunk), ["a1", "b1", "c2"]);
+  assertEquals(liveValues(created(over, write(5, at(B, 2), { value: null, context: over.clock }))), []);
+});
+
+Deno.test("limits: a write is refused if it makes the version vector of an object too long", () => {
+  const actors = Array.from(
+    { length: LIMITS.newClockEntries },
+    (_, n) => at(`1${`${n}`.padStart(31, "0")}`, 1),
+  );
+  const refused = createVersion(null, write(1, at(A, 1), { context: actors }));
+  assert(!refused.ok && refused.code === "too-large");
+  const full = created(null, write(1, at(A, 1), { context: actors.slice(1) }));
+  assertEquals(created(full, write(2, at(A, 2))).siblings.length, 2);
+  const over = merge(full, created(null, write(3, at(B, 1))));
+  assertEquals(createVersion(over, write(4, at(C, 1))).ok, false);
+  assertEquals(created(over, write(4, at(B, 2))).siblings.length, 3);
+});
+
+Deno.test("new version: the time at which a value expires is stored in whole milliseconds, and returned to readers", () => {
+  const expiryOf = (expiresMs: number) =>
+    liveValues(created(null, write(1, at(A, 1), { expiresMs })))[0]!.expiresMs;
+  assertEquals([5.7, 0, -3].map(expiryOf), [5, 0, 0]);
+  const forever = created(null, write(1, at(A, 1)));
+  assertEquals(["expiresMs" in forever.siblings[0]!, "expiresMs" in liveValues(forever)[0]!], [false, false]);
+});
+
+Deno.test("object: verifyValues() detects a value that does not match its checksum", () => {
+  const one = created(null, write(1, at(A, 1)));
+  assert(verifyValues(one));
+  const good = one.siblings[0]!;
+  const bad = { ...good, value: new TextEncoder().encode("baz1") };
+  for (const siblings of [[bad], [bad, good], [good, bad]]) assert(!verifyValues({ ...one, siblings }));
+});
+
+Deno.test("new version: a client's next write replaces its own last write, but no sibling that it has not read", () => {
+  const write = (n: number, own?: Dot): Write => ({
+    ...{ context: EMPTY_CLOCK, value: Uint8Array.of(n), crc32c: crc32c(Uint8Array.of(n)), wallMs: n },
+    ...{ requestId: `${n}`.padStart(32, "0"), dot: { actor: "a", counter: n }, ...(own && { own }) },
+  });
+  const after = (local: StoredObject | null, next: Write) => {
+    const created = createVersion(local, next);
+    assert(created.ok);
+    return created.object;
+  };
+  const stranger = after(null, write(1));
+  const first = after(stranger, write(2));
+  const seen = seenAfter(first, { clock: EMPTY_CLOCK }, write(2).dot);
+  assertEquals(seen, { clock: EMPTY_CLOCK, own: { actor: "a", counter: 2 } });
+  const second = after(first, write(3, seen.own));
+  assertEquals(second.siblings.map(({ requestId }) => requestId), [request(1), request(3)]);
+  assertEquals(seenAfter(after(null, write(1)), { clock: EMPTY_CLOCK }, write(1).dot), {
+    clock: stranger.clock,
+  });
+});
+
+Deno.test("object: withoutValues() removes the values and keeps the versions", () => {
+  const value = new Uint8Array(10_000);
+  const write = { context: EMPTY_CLOCK, value, crc32c: crc32c(value), wallMs: 1, requestId: "1".repeat(32) };
+  const created = createVersion(null, { ...write, dot: { actor: "a", counter: 1 } });
+  assert(created.ok);
+  const short = withoutValues(created.object);
+  assertEquals(short.clock, created.object.clock);
+  assert(verifyValues(short));
+  assertEquals(short.siblings.map(({ dot, requestId }) => [dot, requestId]), [[
+    created.dot,
+    write.requestId,
+  ]]);
+  assertEquals(liveValues(short), []);
+});
+
+Deno.test("merge: the siblings of both objects are sorted by their version ids (dots)", () => {
+  const one = created(created(null, write(1, at(A, 1))), write(2, at(C, 1)));
+  const other = created(null, write(3, at(B, 1)));
+  for (const merged of [merge(one, other), merge(other, one)]) {
+    assertEquals(dotsOf(merged), ["a1", "b1", "c1"]);
+  }
+});
+
+Deno.test("includes(a, b): it is false if merging b into a would add clock entries or remove a sibling", () => {
+  const one = created(null, write(1, at(A, 1)));
+  const two = created(one, write(2, at(A, 2)));
+  assert(includes(one, { ...one }) && includes(two, one) && !includes(one, two));
+  assert(!includes(one, { ...one, clock: withDot(one.clock, at(C, 1)) }));
+  const less = { ...two, siblings: two.siblings.slice(0, 1) };
+  assertEquals([dotsOf(merge(two, less)), includes(two, less)], [["a1"], false]);
+});

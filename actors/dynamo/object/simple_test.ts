@@ -1,0 +1,140 @@
+import fc from "fast-check";
+import { encodeUtf8, equalBytes } from "../../../storage/util/bytes.ts";
+import { crc32c } from "../../../storage/util/crc32c.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import { counterOf, withDot } from "./version_vector.ts";
+import { decodeObject, encodeObject } from "./codec.ts";
+import { LONG } from "./history.ts";
+import { FLAGS_AT, SIBLING_BYTES } from "./layout.ts";
+import { merge } from "./merge.ts";
+import { createVersion, type StoredObject, verifyValues } from "./object.ts";
+import { counterIn, isSimple, replaces } from "./simple.ts";
+
+const ACTORS = ["a1", "b2", "c3"].map((byte) => byte.repeat(16));
+
+/** Clients write a key, each with the context of an earlier object, or of none. Returns all objects that exist. */
+const histories = fc.array(
+  fc.record({
+    actor: fc.nat(2),
+    onto: fc.constantFrom(0, 0, 0, 1, 2),
+    seen: fc.constantFrom(0, 0, 0, 1, 9),
+    value: fc.constantFrom("", "v", "value"),
+    is: fc.constantFrom("put", "put", "put", "delete", "expiring", "merge", "retry"),
+  }),
+  { maxLength: 24 },
+).map((steps) => {
+  const objects: (StoredObject | null)[] = [null];
+  const latest = (back: number) => objects[Math.max(0, objects.length - 1 - back)]!;
+  steps.forEach(({ actor, onto, seen, value: text, is }, n) => {
+    const [local, other] = [latest(onto), latest(seen)];
+    if (is === "merge") return void objects.push(local && other && merge(local, other));
+    const value = is === "delete" ? null : encodeUtf8(text);
+    const outcome = createVersion(local, {
+      context: other?.clock ?? [],
+      value,
+      crc32c: value === null ? 0 : crc32c(value),
+      requestId: `${is === "retry" ? Math.max(0, n - 1 - actor) : n}`.padStart(32, "0"),
+      attempt: is === "retry" ? n + 1 : 0,
+      wallMs: 1e12 + n % 3,
+      expiresMs: is === "expiring" ? 5 : undefined,
+      dot: { actor: ACTORS[actor]!, counter: n + 1 },
+    });
+    if (outcome.ok) objects.push(outcome.object);
+  });
+  return objects.filter((object) => object !== null);
+});
+
+Deno.test("isSimple() is true only for an object with a single value that does not expire, and little metadata about earlier writes", () => {
+  let simple = 0;
+  fc.assert(fc.property(histories, (objects) => {
+    for (const object of objects) {
+      const { clock, siblings: [first, ...others] } = object;
+      const isPlain = first !== undefined && !first.tombstone && first.expiresMs === undefined;
+      const expected = others.length === 0 && isPlain && clock.length < LONG;
+      const record = encodeObject(object);
+      assertEquals(isSimple(record), expected);
+      for (const actor of ACTORS) assertEquals(counterIn(record, actor), counterOf(clock, actor));
+      if (expected) simple++;
+    }
+  }));
+  assert(simple > 100);
+});
+
+Deno.test("if replaces(newer, older) is true, merging the two objects gives exactly the newer object", () => {
+  let replaced = 0;
+  fc.assert(
+    fc.property(histories, (objects) => {
+      const records = objects.map((object) => encodeObject(object));
+      records.forEach((newer, i) => {
+        if (!isSimple(newer)) return;
+        records.forEach((older, j) => {
+          if (!replaces(newer, older)) return;
+          replaced++;
+          const merged = encodeObject(merge(objects[j]!, objects[i]!));
+          assert(equalBytes(encodeObject(merge(objects[i]!, objects[j]!)), newer));
+          assert(equalBytes(merged, newer) && !equalBytes(older, newer));
+        });
+      });
+    }),
+    { numRuns: 500 },
+  );
+  assert(replaced > 100);
+});
+
+Deno.test("isSimple(), which validates an object without decoding it, never accepts damaged bytes that cannot be decoded", () => {
+  const damage = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { minLength: 1, maxLength: 2 });
+  fc.assert(
+    fc.property(histories, damage, fc.nat(200), (objects, changes, kept) => {
+      for (const object of objects) {
+        const record = encodeObject(object).slice();
+        for (const [at, byte] of changes) record[at % record.length] = byte;
+        for (const bytes of [record, record.subarray(0, kept)]) {
+          if (isSimple(bytes)) assert(verifyValues(decodeObject(bytes)));
+        }
+      }
+    }),
+    { numRuns: 500 },
+  );
+});
+
+/** Overwrites `local` with a value of one byte. */
+function write(local: StoredObject | null, counter: number): StoredObject {
+  const requestId = `${counter}`.padStart(32, "0");
+  const value = Uint8Array.of(counter);
+  const dot = { actor: ACTORS[0]!, counter };
+  const context = local?.clock ?? [];
+  const outcome = createVersion(local, {
+    context,
+    value,
+    crc32c: crc32c(value),
+    requestId,
+    wallMs: counter,
+    dot,
+  });
+  assert(outcome.ok);
+  return outcome.object;
+}
+
+Deno.test("replaces(newer, older) is false if a retry marker of the older object abandons the newer value", () => {
+  const older = write(null, 1);
+  const newer = write(older, 2);
+  const marker = { actor: newer.siblings[0]!.requestId, counter: 256 };
+  const marked = { ...older, clock: withDot(older.clock, marker) };
+  assertEquals([older, marked].map((one) => replaces(encodeObject(newer), encodeObject(one))), [true, false]);
+});
+
+Deno.test("replaces(newer, older) is false if the older object has a damaged format version, count, flag or length", () => {
+  const stored = write(null, 1);
+  const [older, newer] = [encodeObject(stored), encodeObject(write(stored, 2))];
+  assert(replaces(newer, older));
+  const siblingAt = older.length - 1 - SIBLING_BYTES;
+  const fields = {
+    version: 0,
+    clockCount: 1,
+    siblingCount: siblingAt - 1,
+    flags: siblingAt + FLAGS_AT,
+  };
+  for (const [field, at] of Object.entries(fields)) assert(!replaces(newer, older.with(at, 0x80)), field);
+  assert(!replaces(newer, older.subarray(0, -1)), "too short");
+  assert(!replaces(newer, Uint8Array.of(...older, 0)), "too long");
+});

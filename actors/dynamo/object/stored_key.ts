@@ -1,0 +1,112 @@
+/**
+ * The keys under which stores keep objects. Most are the keys of clients themselves.
+ *
+ * A key can also have items: the fields of a hash, the members of a set, or whatever a program keeps under one name
+ * (`client.items`). Each item is an object of its own, so that a change of one item does not write the others. All
+ * items of a key are in the key's partition, one after the other and in the order of their bytes.
+ *
+ * The key of an item begins with the bytes ff 01, and no other key does: if a client's key begins with ff 00 or ff 01,
+ * a byte 00 is inserted after the ff. `storage/FORMAT.md`, "Keys", has the layout.
+ */
+
+import { concatBytes } from "../../../storage/util/bytes.ts";
+
+/** The kinds of items (named values within a key, such as hash fields). One key can have items of several kinds. */
+export const ITEM_TYPES = {
+  /** Items that a program stores through the client API `client.items`. */
+  items: 0,
+  /** Fields of a Redis hash. */
+  hash: 1,
+  /** Members of a Redis set. */
+  set: 2,
+  /** Members of a Redis sorted set. */
+  sortedSet: 3,
+} as const;
+
+/** The kind of collection that a key holds, for example a Redis `hash` or `set`. */
+export type ItemType = keyof typeof ITEM_TYPES;
+
+const SPECIAL = 0xff;
+const ESCAPE = 0;
+const ITEM = 1;
+/** In the key of an item, 00 01 marks the end of the parent's key. A byte 00 in the parent's key becomes 00 ff. */
+const END = 1;
+
+/** A decoded storage key: the key that the client uses, and the item (such as a hash field), if there is one. */
+export interface ReadKey {
+  /** The client's key, or the key that the item belongs to. */
+  readonly key: Uint8Array;
+  /** The item within the key, such as a field of a hash or a member of a set. Absent for a plain key. */
+  readonly item?: { readonly type: number; readonly name: Uint8Array };
+}
+
+/** Returns the key under which the object of a client's key is stored. */
+export function storedKeyOf(key: Uint8Array): Uint8Array {
+  if (key[0] !== SPECIAL || !(key[1]! <= ITEM)) return key;
+  return concatBytes(Uint8Array.of(SPECIAL, ESCAPE), key.subarray(1));
+}
+
+/**
+ * Returns the key under which an item is stored. `type` is one of {@link ITEM_TYPES}.
+ *
+ * @example
+ * ```ts
+ * import { ITEM_TYPES, itemKeyOf, readStoredKey } from "./stored_key.ts";
+ * import { encodeUtf8 } from "../../../storage/util/bytes.ts";
+ * import { assertEquals } from "@std/assert";
+ *
+ * const [cart, book] = [encodeUtf8("cart"), encodeUtf8("book")];
+ * const stored = itemKeyOf(cart, ITEM_TYPES.hash, book);
+ * assertEquals(stored.toHex(), "ff01" + "63617274" + "0001" + "01" + "626f6f6b");
+ * assertEquals(readStoredKey(stored), { key: cart, item: { type: ITEM_TYPES.hash, name: book } });
+ * ```
+ */
+export function itemKeyOf(parent: Uint8Array, type: number, item: Uint8Array): Uint8Array {
+  return concatBytes(itemsPrefixOf(parent), Uint8Array.of(0, END, type), item);
+}
+
+/** Returns the storage key prefix shared by all items (such as hash fields) of the keys that begin with `prefix`. */
+export function itemsPrefixOf(prefix: Uint8Array): Uint8Array {
+  const zeros = prefix.reduce((count, byte) => byte === 0 ? count + 1 : count, 0);
+  const stored = new Uint8Array(2 + prefix.length + zeros);
+  stored[0] = SPECIAL;
+  stored[1] = ITEM;
+  let at = 2;
+  for (const byte of prefix) {
+    stored[at++] = byte;
+    if (byte === 0) stored[at++] = SPECIAL;
+  }
+  return stored;
+}
+
+/** Reads a stored key. Null if it is not valid. */
+export function readStoredKey(stored: Uint8Array): ReadKey | null {
+  if (stored[0] !== SPECIAL || !(stored[1]! <= ITEM)) return { key: stored };
+  if (stored[1] === ESCAPE) {
+    const key = concatBytes(Uint8Array.of(SPECIAL), stored.subarray(2));
+    return key[1]! <= ITEM ? { key } : null;
+  }
+  const key: number[] = [];
+  for (let at = 2; at < stored.length; at++) {
+    const byte = stored[at]!;
+    if (byte === 0) {
+      const next = stored[++at];
+      if (next === END && at + 1 < stored.length) {
+        return { key: Uint8Array.from(key), item: { type: stored[at + 1]!, name: stored.subarray(at + 2) } };
+      }
+      if (next !== SPECIAL) return null;
+    }
+    key.push(byte);
+  }
+  return null;
+}
+
+/** Whether a stored key belongs to an item, such as a hash field. */
+export function isItemKey(stored: Uint8Array): boolean {
+  return stored[0] === SPECIAL && stored[1] === ITEM;
+}
+
+/** Returns the client's key that a stored key belongs to. The partition and the access rights depend on this key. */
+export function clientKeyOf(stored: Uint8Array): Uint8Array {
+  return stored[0] === SPECIAL ? readStoredKey(stored)?.key ?? stored : stored;
+}

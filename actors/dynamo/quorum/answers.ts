@@ -1,0 +1,74 @@
+/** The answers of a replica to a read and to a write. `net/PROTOCOL.md`, "Replicas", explains the layouts. */
+
+import {
+  constant,
+  flag,
+  type LaidOut,
+  type Layout,
+  optional,
+  rest,
+  struct,
+  u64,
+  u8,
+  variants,
+} from "../../../storage/util/binary.ts";
+
+/** The round of tombstone collection in which the sender read or created an object. */
+export const stamp = u64;
+
+/** The tombstone collection round in which a replica read an object. Undefined is encoded as 0. */
+const heldStamp: Layout<number | undefined> = { ...stamp, write: (to, value) => stamp.write(to, value ?? 0) };
+
+const found = { stamp: heldStamp, object: rest };
+
+/** The replica does not have the key. */
+const missing = { object: constant(null) };
+
+/** The replica's copy of the partition may lack acknowledged writes, so its answer does not count towards R. */
+const incomplete = { ok: constant(false), code: constant("not-whole") };
+
+/** The replica's ring epoch. Only sent with the error `wrong-epoch`: the partition's owners have changed. */
+const epoch = optional(2, u64);
+
+/** A replica's answer to a read. `unreadable`: the record is damaged, or the disk cannot read it now. */
+export const readAnswer = variants(
+  struct({ ok: constant(true), ...found }),
+  struct({ ok: constant(true), ...missing }),
+  struct({ ...incomplete, ...found }),
+  struct({ ...incomplete, ...missing }),
+  ...(["unreadable", "wrong-epoch", "overloaded", "unavailable"] as const).map((code) =>
+    struct({ ok: constant(false), code: constant(code), flags: u8, epoch })
+  ),
+);
+
+export type ReadAnswer = LaidOut<typeof readAnswer>;
+
+/** Why a replica refused a write. The network protocol sends a position in this list, so only append to it. */
+export const WRITE_REFUSALS = [
+  "wrong-epoch",
+  "overloaded",
+  "unavailable",
+  "unreadable",
+  "corrupt",
+  /** The object has a version that is attributed to this store, but the store never created that version. */
+  "future-dot",
+  "ring-changing",
+  "hints-full",
+  /** The object may hold a deleted value whose tombstone is already gone. The sender must read the key again. */
+  "collected",
+] as const;
+
+export type WriteRefusal = typeof WRITE_REFUSALS[number];
+
+/**
+ * A replica's answer to a write. If `ok` is true, the write is as durable as the setting `storage.sync` demands. If
+ * `definite` is true, the write was certainly not stored.
+ */
+export const writeAnswer = variants(
+  struct({ ok: constant(true) }),
+  ...WRITE_REFUSALS.map((code) =>
+    struct({ ok: constant(false), code: constant(code), flags: u8, definite: flag(1), epoch })
+  ),
+);
+
+export type WriteAnswer = LaidOut<typeof writeAnswer>;

@@ -1,0 +1,84 @@
+/**
+ * The rules for sending a write again. A client follows them, and so does a node that forwards a write.
+ *
+ * The problem: a node does not answer a write, so the sender asks another node. But the first node may still create
+ * its version, at any time. For a `put` that does no harm: the retry marker drops the first attempt
+ * (`../object/object.ts`). A `set`, however, replaces whatever it finds.
+ *
+ * The naive attempt: rely on the marker alone. The second attempt of `set` A is acknowledged. Then `set` B replaces A,
+ * and is acknowledged. Now the first attempt of A wakes up, reads B, and replaces it. The marker drops that attempt,
+ * and neither A nor B is left.
+ *
+ * The idea: each attempt has a lease (Gray and Cheriton 1989, "Leases: An Efficient Fault-Tolerant Mechanism for
+ * Distributed File Cache Consistency"). A store creates no version for the attempt after the time `createBy`. The
+ * sender begins the next attempt, or reports a failure, only after an answer or after this time. And it accepts only
+ * the answer to its newest attempt, so the call cannot return while an attempt may still replace something. Then every
+ * version replaces only versions that were created before it, and writes cannot remove each other in a circle.
+ *
+ * What remains: a write that was re-sent may take effect twice, both times before its call returns. The lease assumes
+ * that monotonic clocks run at about the same speed, also while a process is paused.
+ */
+
+/** A client raises the number of the attempt by this much. The numbers in between are for the node that forwards. */
+export const CLIENT_STEP = 256;
+/** A node that forwards a write raises the number of the attempt by this much. */
+export const NODE_STEP = 2;
+
+/**
+ * The attempts of one sender for one write. All times are milliseconds on the sender's monotonic clock.
+ *
+ * @example
+ * ```ts
+ * import { Attempts, CLIENT_STEP } from "./attempts.ts";
+ * import { assertEquals } from "@std/assert";
+ *
+ * const attempts = new Attempts(0, CLIENT_STEP);
+ * assertEquals(attempts.begin(160), 0);
+ * attempts.end(true); // the node has refused the write, so it left no trace
+ * assertEquals(attempts.begin(480), 0);
+ * assertEquals([attempts.isLeased(479), attempts.isLeased(480)], [true, false]); // this node does not answer
+ * assertEquals(attempts.begin(1120), 256);
+ * ```
+ */
+export class Attempts {
+  /** The number of the newest attempt. */
+  #number: number;
+  /** The end of the newest attempt's lease; null if that attempt was answered, or none has begun. */
+  #createBy: number | null = null;
+  /** Whether an attempt that is over may have created a version. */
+  #wasInDoubt = false;
+
+  /** @param first the number of the first attempt @param step {@link CLIENT_STEP} or {@link NODE_STEP} */
+  constructor(first: number, readonly step: number) {
+    this.#number = first;
+  }
+
+  /** Whether an attempt may have created a version, or may still create one. */
+  get isInDoubt(): boolean {
+    return this.#wasInDoubt || this.#createBy !== null;
+  }
+
+  /** The number that the next attempt gets. It is higher only if an earlier attempt is in doubt. */
+  get next(): number {
+    return this.isInDoubt ? this.#number + this.step : this.#number;
+  }
+
+  /** Whether the newest attempt may still create a version. Then the sender must neither re-send nor give up. */
+  isLeased(nowMs: number): boolean {
+    return this.#createBy !== null && nowMs < this.#createBy;
+  }
+
+  /** Begins an attempt whose lease ends at `createBy`, and returns its number. Earlier answers no longer count. */
+  begin(createBy: number): number {
+    this.#number = this.next;
+    this.#wasInDoubt = this.isInDoubt;
+    this.#createBy = createBy;
+    return this.#number;
+  }
+
+  /** Ends the newest attempt, because it was answered. `isRefused`: it has certainly created no version. */
+  end(isRefused: boolean): void {
+    this.#createBy = null;
+    if (!isRefused) this.#wasInDoubt = true;
+  }
+}

@@ -1,0 +1,50 @@
+/** How a request for a key fails. */
+
+/** Why a request failed. The network protocol sends a code as its position in this list, so only append to the list. */
+export const FAILURE_CODES = [
+  /** Fewer than R replicas answered the read, or fewer than W acknowledged the write. */
+  "quorum-unmet",
+  /** The deadline passed. Unless `definite` is true, a write may have happened all the same. */
+  "timeout",
+  /** Refused before any work was done, because the node has too much to do. Try again later. */
+  "overloaded",
+  /** The causal context that the client sent is damaged, or belongs to another key or cluster. */
+  "bad-context",
+  /** The key, the value, or the object with all siblings is larger than allowed. */
+  "too-large",
+  /** The key has the maximum number of siblings. Read it, merge the values, and write the result with the context. */
+  "too-many-siblings",
+  /** The request is invalid: R is more than N, the key is empty, the value does not match its CRC, and so on. */
+  "bad-request",
+  /** The ring is being changed. Try again. */
+  "ring-changing",
+  /** No owner of the key can take the request now, or the coordinator of this node is not running. */
+  "unavailable",
+  /** This node is stopping. The listener refuses the request before anything is done. Ask another node. */
+  "stopping",
+  /** The user has no right to make this request. The listener refuses it before anything is done. */
+  "forbidden",
+  /** An increment is impossible: the value or the amount is not a number, or the sum would be too large. */
+  "not-a-number",
+] as const;
+
+/** Why a request failed. */
+export type FailureCode = typeof FAILURE_CODES[number];
+
+/** A failed request. */
+export interface Failure {
+  /** Distinguishes a failure from a success. */
+  readonly ok: false;
+  /** The reason. */
+  readonly code: FailureCode;
+  /** The reason in words, for people. */
+  readonly message: string;
+  /** Whether the operation certainly did not happen. Always true for reads. */
+  readonly definite: boolean;
+  /** How many replicas succeeded. Only set if they were too few. */
+  readonly answered?: number;
+  /** How many replicas had to succeed. Only set if too few did. */
+  readonly needed?: number;
+  /** True if a write was refused only because its lease had ended. The sender may re-send it with a longer lease. */
+  readonly isLate?: boolean;
+}

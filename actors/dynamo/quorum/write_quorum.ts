@@ -1,0 +1,262 @@
+/**
+ * Collects the answers of the replicas to a write, and decides whether they are enough (Dynamo, sections 4.5 and 4.6).
+ * It sends no messages and has no clock.
+ *
+ * W acknowledgements mean that W nodes have the write on stable storage. Fewer acknowledgements do not mean that
+ * the write did not happen: if one replica stored it, or may have, repair spreads it to the others. So a failure is
+ * `definite` only if every replica has said that it certainly did not store the write.
+ *
+ * A sloppy quorum also counts stand-ins, but only if the remaining replicas cannot reach W by themselves. Suppose
+ * that stand-ins always counted, W = 2, and one of three replicas is away. Then one replica and one stand-in would be
+ * enough. When the third replica is back, a read of the two replicas without the write would miss it. So while W
+ * replicas can be reached, a sloppy write is as safe as a strict one. If fewer than W can be reached, a strict write
+ * fails, and a sloppy write counts stand-ins.
+ *
+ * While a partition moves from some owners to others, a write needs W of the old and W of the new owners. These are two
+ * quorums that share the answers, like the joint quorum of etcd's raft. During the move, stand-ins do not count: the
+ * new owners copy the partition from the old ones, and would miss a write that only stand-ins have
+ * (`actors/dynamo/ring/moves.ts`).
+ */
+
+import type { WriteAnswer } from "./answers.ts";
+import type { NodeId } from "../object/ids.ts";
+import type { Failure, FailureCode } from "./failure.ts";
+import type { QuorumOptions } from "./read_quorum.ts";
+
+export type WriteFailure = Required<Omit<Failure, "ok" | "isLate">>;
+
+/** The failure that is reported for a write whose deadline has passed. The write may have happened all the same. */
+export function expiry(answered: number, needed: number): WriteFailure {
+  const message = `${answered} of ${needed} needed replicas acknowledged the write in time`;
+  return { code: "timeout", message, definite: false, answered, needed };
+}
+
+interface WriteQuorumOptions extends QuorumOptions {
+  /** While a partition moves, a write needs a quorum of both its old and its new owners. This is the second quorum. */
+  readonly others?: QuorumOptions;
+  /** Whether stand-ins may count. Ignored while the partition moves. Default: false. */
+  readonly sloppy?: boolean;
+}
+
+const NOBODY: readonly NodeId[] = [];
+const NO_STAND_INS: ReadonlyMap<NodeId, NodeId> = new Map();
+
+/**
+ * @example
+ * ```ts
+ * import { WriteQuorum } from "./write_quorum.ts";
+ * import { assert, assertEquals } from "@std/assert";
+ *
+ * const quorum = new WriteQuorum({ needed: 2, replicas: ["a", "b", "c"] });
+ * quorum.add("a", { ok: true });
+ * quorum.add("b", { ok: false, code: "overloaded", definite: true });
+ * assert(!quorum.enough() && !quorum.impossible());
+ * quorum.add("c", { ok: false, code: "unavailable", definite: true });
+ * assert(quorum.impossible());
+ * assertEquals(quorum.failure().definite, false); // a has it
+ * ```
+ *
+ * @example A partition that passes from a, b and c to b, c and d
+ * ```ts
+ * import { WriteQuorum } from "./write_quorum.ts";
+ * import { assert, assertEquals } from "@std/assert";
+ *
+ * const others = { needed: 2, replicas: ["b", "c", "d"] };
+ * const quorum = new WriteQuorum({ needed: 2, replicas: ["a", "b", "c"], others });
+ * assertEquals(quorum.silent(), ["a", "b", "c", "d"]);
+ * for (const replica of ["a", "b"]) quorum.add(replica, { ok: true });
+ * assert(!quorum.enough()); // among b, c and d, only b has it
+ * quorum.add("d", { ok: true });
+ * assert(quorum.enough());
+ * ```
+ */
+export class WriteQuorum {
+  /** The quorums that must all be met: one for each list of owners. A partition has two lists while it moves. */
+  readonly #quorums: readonly QuorumOptions[];
+  /** The replicas of all quorums, without duplicates. */
+  readonly #replicas: readonly NodeId[];
+  readonly #sloppy: boolean;
+  /** The replicas and stand-ins that have answered. Their answers are in `#answers`, in the same order. */
+  readonly #heard: NodeId[] = [];
+  readonly #answers: WriteAnswer[] = [];
+  #doubted = NOBODY;
+  /** The stand-ins that were asked to keep the write. Maps each one to the replica that it stands in for. */
+  #standIns = NO_STAND_INS;
+  #acknowledged = 0;
+
+  /** Creates a quorum that has no answers yet. @throws {RangeError} when `needed` is less than 1. */
+  constructor(options: WriteQuorumOptions) {
+    const { replicas, others, sloppy = false } = options;
+    this.#quorums = others === undefined ? [options] : [options, others];
+    this.#replicas = others === undefined ? replicas : [...new Set([...replicas, ...others.replicas])];
+    this.#sloppy = sloppy && others === undefined;
+    for (const { needed } of this.#quorums) {
+      if (!(needed >= 1)) throw new RangeError(`a quorum needs at least 1 node, not ${needed}`);
+    }
+  }
+
+  /** Marks a replica as probably down, so that a stand-in may count in its place. */
+  doubt(replica: NodeId): void {
+    this.#doubted = [...this.#doubted, replica];
+  }
+
+  /** Records that a node was asked to keep the write for a replica that is probably down. */
+  standIn(node: NodeId, replica: NodeId): void {
+    if (this.#standIns.has(node) || !this.#replicas.includes(replica)) return;
+    this.doubt(replica);
+    this.#standIns = new Map([...this.#standIns, [node, replica]]);
+  }
+
+  standIns(): NodeId[] {
+    return [...this.#standIns.keys()];
+  }
+
+  /**
+   * Returns the replicas that are probably down and have no stand-in that has stored the write or may still do so. If
+   * `impatient` is true, a stand-in that has not answered yet counts as failed.
+   */
+  wanting(impatient = false): readonly NodeId[] {
+    if (this.#doubted.length === 0) return NOBODY;
+    const isKept = (node: NodeId) => this.#answerOf(node)?.ok ?? !impatient;
+    return this.#replicas.filter((replica) =>
+      this.#doubted.includes(replica) && !this.#hasWrite(replica) && !this.#standInsOf(replica).some(isKept)
+    );
+  }
+
+  /** Adds an answer. Only the first answer of each node counts. Answers of nodes that were not asked are ignored. */
+  add(node: NodeId, answer: WriteAnswer): void {
+    const isReplica = this.#replicas.includes(node);
+    if (this.#heard.includes(node) || !isReplica && !this.#standIns.has(node)) return;
+    this.#heard.push(node);
+    this.#answers.push(answer);
+    if (isReplica && answer.ok) this.#acknowledged++;
+  }
+
+  /** Removes the answer of a node, if it has answered. */
+  forget(node: NodeId): void {
+    const index = this.#heard.indexOf(node);
+    if (index < 0) return;
+    if (this.#replicas.includes(node) && this.#answers[index]!.ok) this.#acknowledged--;
+    this.#heard.splice(index, 1);
+    this.#answers.splice(index, 1);
+  }
+
+  #answerOf(node: NodeId): WriteAnswer | undefined {
+    const index = this.#heard.indexOf(node);
+    return index < 0 ? undefined : this.#answers[index];
+  }
+
+  /**
+   * How many replicas acknowledged the write, directly or through a stand-in. While the partition moves, its old and
+   * its new owners are counted separately, and the count of the group that is further from its quorum is returned.
+   */
+  get answered(): number {
+    const counts = this.#quorums.map(({ needed, replicas }) => {
+      const answered = replicas.filter((replica) => this.#isKept(replica)).length;
+      return { answered, lacking: needed - answered };
+    });
+    return counts.reduce((a, b) => b.lacking > a.lacking ? b : a).answered;
+  }
+
+  enough(): boolean {
+    const isSingle = this.#quorums.length === 1; // the partition does not move
+    if (!this.isSloppy && (isSingle || this.#isMet((replica) => this.#hasWrite(replica)))) return true;
+    if (!this.#sloppy || this.#standIns.size === 0) return false;
+    if (!this.#isMet((replica) => this.#isKept(replica))) return false;
+    const isHopeful = (replica: NodeId) => !this.#heard.includes(replica) && !this.#doubted.includes(replica);
+    return !this.#isMet((replica) => this.#hasWrite(replica) || isHopeful(replica));
+  }
+
+  /** Whether fewer than W replicas acknowledged, so that the quorum depends on stand-ins. */
+  get isSloppy(): boolean {
+    return this.#acknowledged < this.#quorums[0]!.needed;
+  }
+
+  /** Whether the quorum can no longer be met. Nodes for which `isLost` is true are not expected to answer. */
+  impossible(isLost: (node: NodeId) => boolean = () => false): boolean {
+    const mayHave = (node: NodeId) => this.#answerOf(node)?.ok ?? !isLost(node);
+    return !this.#isMet((replica) =>
+      mayHave(replica) || this.#sloppy && this.#standInsOf(replica).some(mayHave)
+    );
+  }
+
+  /** Whether each list of owners has at least its `needed` number of replicas that satisfy the predicate `isSuch`. */
+  #isMet(isSuch: (replica: NodeId) => boolean): boolean {
+    for (const { needed, replicas } of this.#quorums) {
+      let count = 0;
+      for (const replica of replicas) if (isSuch(replica)) count++;
+      if (count < needed) return false;
+    }
+    return true;
+  }
+
+  #hasWrite(node: NodeId): boolean {
+    return this.#answerOf(node)?.ok === true;
+  }
+
+  /** Whether a replica has stored the write. In a sloppy quorum, a stand-in that keeps the write for it is enough. */
+  #isKept(replica: NodeId): boolean {
+    return this.#hasWrite(replica) ||
+      this.#sloppy && this.#standInsOf(replica).some((node) => this.#hasWrite(node));
+  }
+
+  #standInsOf(replica: NodeId): readonly NodeId[] {
+    if (this.#standIns.size === 0) return NOBODY;
+    return this.standIns().filter((node) => this.#standIns.get(node) === replica);
+  }
+
+  silent(): readonly NodeId[] {
+    return this.#replicas.filter((replica) => !this.#heard.includes(replica));
+  }
+
+  /** The stand-ins that have not answered, each paired with the replica for which it stands in. */
+  silentStandIns(): (readonly [standIn: NodeId, replica: NodeId])[] {
+    return [...this.#standIns].filter(([node]) => !this.#heard.includes(node));
+  }
+
+  /** Describes why the quorum is not met. The code is `timeout` if it could still be met by more answers. */
+  failure(isLost?: (node: NodeId) => boolean): WriteFailure {
+    const { answered } = this;
+    const { needed } = this.#quorums[0]!;
+    const twice = this.#quorums.length === 1 ? "" : " in each owner list (before and after the move)";
+    const nodes = [
+      ...this.#replicas.map((replica) => this.#inWords(replica)),
+      ...[...this.#standIns].map(([node, replica]) =>
+        `${this.#inWords(node)} as stand-in for ${replica.slice(0, 8)}`
+      ),
+    ].join(", ");
+    return {
+      code: this.#code(isLost),
+      message: `${answered} of ${needed} needed replicas${twice} acknowledged the write (${nodes})`,
+      definite: [...this.#replicas, ...this.standIns()].every((node) => this.#refusal(node) !== null),
+      answered,
+      needed,
+    };
+  }
+
+  /**
+   * The failure code: `timeout` if the quorum could still be met. Otherwise `overloaded` if it is missed only because
+   * replicas were too busy, `ring-changing` if all replicas refused with that code, and else `quorum-unmet`.
+   */
+  #code(isLost: (node: NodeId) => boolean = () => false): FailureCode {
+    if (!this.impossible(isLost)) return "timeout";
+    const isUp = (node: NodeId) =>
+      this.#refusal(node) === "overloaded" || (this.#answerOf(node)?.ok ?? !isLost(node));
+    if (this.#isMet(isUp)) return "overloaded";
+    return this.#replicas.every((node) => this.#refusal(node) === "ring-changing")
+      ? "ring-changing"
+      : "quorum-unmet";
+  }
+
+  /** The reason with which a node refused the write; null if the node may have stored it. */
+  #refusal(node: NodeId): string | null {
+    const answer = this.#answerOf(node);
+    if (answer === undefined || answer.ok || !answer.definite) return null;
+    return answer.code === "wrong-epoch" ? "ring-changing" : answer.code;
+  }
+
+  #inWords(node: NodeId): string {
+    const answer = this.#answerOf(node);
+    return `${node.slice(0, 8)} ${answer === undefined ? "no answer yet" : answer.ok ? "ok" : answer.code}`;
+  }
+}

@@ -1,0 +1,139 @@
+/**
+ * The incomplete partitions of a replica store: those that may lack writes which the store once acknowledged.
+ *
+ * An incomplete partition is refilled from the other owners. Meanwhile the store may restart without its data, the
+ * partition may lose more data, or a new ring may name other owners to fetch from. Each of these events gives the
+ * partition a new random loss id. A refill marks the partition as complete only if this id has not changed since the
+ * refill began.
+ *
+ * When the ring changes, this node may have to copy partitions from other nodes. These partitions are called awaited.
+ * They are fetched like incomplete partitions, but are counted separately, because no data was lost. Usually this node
+ * does not own an awaited partition yet. The exception is a partition that gets fewer owners: each remaining owner
+ * copies it from all former owners, and keeps serving reads meanwhile.
+ */
+
+import type { Ring } from "../ring/ring.ts";
+
+export interface IncompleteOptions {
+  /** Whether this node owns a partition, or will own it. */
+  readonly isOwner: (partition: number) => boolean;
+  /** The nodes from which a partition has to be fetched, according to a ring. */
+  readonly sourcesOf: (ring: Ring, partition: number) => readonly string[];
+  /** The epoch (version of the ring) in which a partition got its current owners. */
+  readonly since: (partition: number) => number;
+  readonly newLossId: () => string;
+  /** Records on disk that acknowledged writes may be missing, so that a restart knows it. Rejects if saving fails. */
+  readonly onIncomplete: () => Promise<void>;
+  readonly onComplete: () => void;
+}
+
+export class IncompletePartitions {
+  /** The partitions to fetch from other owners. If `isServed` is true, this node keeps serving reads of them. */
+  readonly #losses = new Map<number, { readonly lossId: string; readonly isServed: boolean }>();
+  /** For each partition that this node must copy because the ring changes: the epoch in which this change began. */
+  readonly #awaited = new Map<number, number>();
+
+  constructor(readonly options: IncompleteOptions, public ring: Ring) {}
+
+  /** The number of incomplete partitions. Partitions that this node copies because the ring changes do not count. */
+  get size(): number {
+    return this.#losses.size - this.awaited;
+  }
+
+  /** How many partitions this node still has to copy from other nodes because the ring changes. */
+  get awaited(): number {
+    return [...this.#awaited.keys()].filter((partition) => this.#losses.has(partition)).length;
+  }
+
+  /** Whether this node's copy of a partition is incomplete, so that reads from it do not count towards R. */
+  has(partition: number): boolean {
+    return this.#losses.get(partition)?.isServed === false;
+  }
+
+  /** Whether this node still has to copy a partition from other owners. */
+  lacks(partition: number): boolean {
+    return this.#losses.has(partition);
+  }
+
+  list(): { readonly ring: Ring; readonly losses: readonly Loss[] } {
+    const { since } = this.options;
+    const losses = [...this.#losses].map(([partition, { lossId }]) => (
+      { partition, lossId, since: since(partition) }
+    ));
+    return { ring: this.ring, losses };
+  }
+
+  /** Whether `lossId` identifies the partition's latest loss of data. Each loss gets a new id. */
+  isLatest(partition: number, lossId: string): boolean {
+    return this.#losses.get(partition)?.lossId === lossId;
+  }
+
+  /** Marks all partitions as incomplete, but only in memory. */
+  loseAll(): void {
+    this.lack(Array.from({ length: this.ring.partitions }, (_, partition) => partition));
+  }
+
+  /** Marks partitions as incomplete, for example because this node now owns them but has not copied them. */
+  lack(partitions: readonly number[]): void {
+    const loss = { lossId: this.options.newLossId(), isServed: false };
+    for (const partition of partitions) if (this.#canRefill(partition)) this.#losses.set(partition, loss);
+  }
+
+  /** Marks a partition as incomplete on disk. Discard records of the partition only after this has returned true. */
+  async lose(partition: number): Promise<boolean> {
+    if (!this.#canRefill(partition)) return true;
+    this.lack([partition]);
+    return await this.options.onIncomplete().then(() => true, () => false);
+  }
+
+  /** Marks a partition as complete after a refill. Ignored if more data was lost since the refill began. */
+  regain(partition: number, lossId: string): void {
+    if (!this.isLatest(partition, lossId)) return;
+    this.#losses.delete(partition);
+    if (this.#losses.size === 0) this.options.onComplete();
+  }
+
+  /**
+   * Switches to a new ring. If a partition must now be fetched from different nodes, its refill starts again. `awaited`
+   * lists the partitions that this node must copy. `incoming` lists those of them that it does not own yet.
+   */
+  takeRing(ring: Ring, awaited: ReadonlySet<number>, incoming: ReadonlySet<number>): void {
+    const before = this.ring;
+    this.ring = ring;
+    const isNext = ring.clusterId === before.clusterId && ring.epoch <= before.epoch + 1;
+    const { sourcesOf } = this.options;
+    const isSame = (partition: number) =>
+      isNext && sourcesOf(before, partition).join() === sourcesOf(ring, partition).join();
+    const lossId = this.options.newLossId();
+    for (const [partition, loss] of this.#losses) {
+      if (!this.#canRefill(partition)) this.#losses.delete(partition);
+      else if (!isSame(partition)) this.#losses.set(partition, { ...loss, lossId });
+    }
+    for (const partition of this.#awaited.keys()) {
+      if (awaited.has(partition)) continue;
+      this.#awaited.delete(partition);
+      if (this.#losses.get(partition)?.isServed) this.#losses.delete(partition);
+    }
+    const since = ring.change?.since ?? ring.epoch;
+    for (const partition of awaited) {
+      if (this.#awaited.get(partition) === since) continue;
+      this.#awaited.set(partition, since);
+      const isServed = !incoming.has(partition) && !this.has(partition);
+      this.#losses.set(partition, { lossId, isServed });
+    }
+  }
+
+  /** Whether the partition can be fetched from other owners. False for the only member of a cluster. */
+  #canRefill(partition: number): boolean {
+    return this.ring.members.length > 1 && this.options.isOwner(partition);
+  }
+}
+
+/** A partition to fetch from other owners, because data may be missing or the ring changes. */
+export interface Loss {
+  readonly partition: number;
+  /** A random id that changes whenever the partition loses more data. If it changes, the fetch must start again. */
+  readonly lossId: string;
+  /** The epoch (version of the ring) in which the partition got its current owners. */
+  readonly since: number;
+}

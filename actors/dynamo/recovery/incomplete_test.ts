@@ -1,0 +1,180 @@
+import * as fc from "fast-check";
+import { createRing, type Ring } from "../ring/ring.ts";
+import { assert, assertEquals, assertThrows } from "../../../storage/util/testing/assert.ts";
+import { type IncompleteOptions, IncompletePartitions } from "./incomplete.ts";
+
+const ids = ["a0".repeat(16), "b0".repeat(16)];
+const members = ids.map((id) => ({ id, address: "127.0.0.1:1", zone: "z", weight: 1 }));
+const ring: Ring = {
+  ...createRing({ clusterId: "ef".repeat(16), cluster: "c", n: 2, partitions: 3, member: members[0]! }),
+  members,
+  owners: [[0, 1], [0, 1], [0, 1]],
+};
+
+function incomplete(newLossId: () => string, more: Partial<IncompleteOptions> = {}) {
+  const options = {
+    isOwner: () => true,
+    sourcesOf,
+    since: () => 1,
+    newLossId,
+    onIncomplete: () => Promise.resolve(),
+    onComplete: () => {},
+    ...more,
+  };
+  return new IncompletePartitions(options, ring);
+}
+
+const NONE: ReadonlySet<number> = new Set();
+
+/** The source of every partition: the first member if the epoch is even, otherwise the second. */
+function sourcesOf({ epoch }: Ring): string[] {
+  return [ids[epoch % 2]!];
+}
+
+function counting(): () => string {
+  let drawn = 0;
+  return () => `loss ${++drawn}`;
+}
+
+/** Checks with random events that a refill repairs only the loss for which it began. */
+function repairsNothingElse(newLossId: () => string): void {
+  const event = fc.constantFrom("begin", "end", "lose", "ring", "start");
+  fc.assert(fc.property(fc.array(event, { maxLength: 12 }), (events) => {
+    let state = incomplete(newLossId);
+    let epoch = 1;
+    let begun = "";
+    let lostSince = false;
+    let isComplete = true;
+    for (const what of events) {
+      if (what === "begin") {
+        begun = state.list().losses.find(({ partition }) => partition === 0)?.lossId ?? "";
+        lostSince = false;
+      } else if (what === "end") {
+        state.regain(0, begun);
+        if (!lostSince && begun !== "") isComplete = true;
+      } else {
+        if (what === "lose") void state.lose(0);
+        else if (what === "ring") state.takeRing({ ...ring, epoch: ++epoch }, NONE, NONE);
+        else {
+          state = incomplete(newLossId);
+          state.loseAll();
+        }
+        if (what !== "ring") isComplete = false;
+        lostSince = true;
+      }
+      assertEquals(state.has(0), !isComplete);
+    }
+  }));
+}
+
+Deno.test("incomplete partitions: recovery from one data loss does not clear a second, later loss", () => {
+  repairsNothingElse(counting());
+});
+
+Deno.test("incomplete partitions: planted bug: all data losses share one id, so one recovery clears them all", () => {
+  assertThrows(() => repairsNothingElse(() => "the same"));
+});
+
+Deno.test("incomplete partitions: lose() returns false if it cannot record that the partition has lost data", async () => {
+  assert(await incomplete(counting()).lose(0));
+  const onIncomplete = () => Promise.reject(new Error("no disk"));
+  assert(!await incomplete(counting(), { onIncomplete }).lose(0));
+});
+
+Deno.test("incomplete partitions: in a cluster of one node, no partition is incomplete", async () => {
+  const state = incomplete(counting());
+  state.loseAll();
+  assertEquals(state.size, 3);
+  state.takeRing({ ...ring, epoch: 2, members: members.slice(0, 1), owners: [[0], [0], [0]] }, NONE, NONE);
+  assertEquals(state.size, 0);
+  assert(await state.lose(0));
+  assertEquals(state.size, 0);
+});
+
+Deno.test("incomplete partitions: a new ring does not restart the fetching of lost data if the owners stay the same", () => {
+  const state = incomplete(counting());
+  state.loseAll();
+  const [before] = state.list().losses;
+  const again = { ...ring, epoch: 2, owners: [[1, 0], [0, 1], [0, 1]] };
+  const same = new IncompletePartitions(
+    {
+      isOwner: () => true,
+      sourcesOf: () => ids,
+      since: () => 1,
+      newLossId: counting(),
+      onIncomplete: () => Promise.resolve(),
+      onComplete: () => {},
+    },
+    ring,
+  );
+  same.loseAll();
+  const [lost] = same.list().losses;
+  same.takeRing(again, NONE, NONE);
+  assertEquals(same.list().losses[0]!.lossId, lost!.lossId);
+  same.takeRing({ ...again, epoch: 9 }, NONE, NONE);
+  assert(same.list().losses[0]!.lossId !== lost!.lossId, "the owners may have changed in the missed rings");
+  state.takeRing(again, NONE, NONE);
+  assert(state.list().losses[0]!.lossId !== before!.lossId, "the data must be fetched from other owners");
+});
+
+Deno.test("incomplete partitions: a partition that moves to this node is copied once, and does not count as lost data", () => {
+  const state = incomplete(counting());
+  const moving = new Set([2]);
+  const joining = (since: number) => ({
+    ...ring,
+    epoch: 2 * since,
+    change: { since, joining: null, leaving: null, gone: [], motions: [] },
+  });
+  state.takeRing(joining(1), moving, moving);
+  assertEquals([state.size, state.awaited, state.has(2)], [0, 1, true]);
+  state.regain(2, state.list().losses[0]!.lossId);
+  state.takeRing(joining(1), moving, moving);
+  assertEquals(state.has(2), false);
+  state.takeRing(joining(2), moving, moving);
+  assertEquals(
+    [state.awaited, state.has(2)],
+    [1, true],
+    "a copy for an earlier change does not count for this one",
+  );
+});
+
+Deno.test("incomplete partitions: an owner that must fetch a partition for a ring change still counts towards R, unless it has lost data", async () => {
+  const state = incomplete(counting());
+  const change = { since: 2, joining: null, leaving: null, gone: [], motions: [] };
+  const moving = { ...ring, epoch: 2, change };
+  state.takeRing(moving, new Set([0, 1]), NONE);
+  assertEquals([state.has(0), state.lacks(0), state.size], [false, true, 0]);
+  await state.lose(1);
+  assertEquals([state.has(0), state.has(1)], [false, true]);
+  state.takeRing({ ...moving, epoch: 3, change: null }, NONE, NONE);
+  assertEquals([state.lacks(0), state.has(1)], [false, true]);
+  assertEquals([state.size, state.awaited], [1, 0], "the change of the ring no longer waits for the copy");
+});
+
+Deno.test("incomplete partitions: after a data loss, `onComplete` is called only when the last lost partition has been fetched again", () => {
+  let completions = 0;
+  const isOwner = (partition: number) => partition !== 1;
+  const state = incomplete(counting(), { isOwner, onComplete: () => void completions++ });
+  state.loseAll();
+  const { losses } = state.list();
+  assertEquals(losses.map(({ partition }) => partition), [0, 2]);
+  const wholesAfter = losses.map(({ partition, lossId }) => {
+    state.regain(partition, lossId);
+    return completions;
+  });
+  assertEquals(wholesAfter, [0, 1]);
+});
+
+Deno.test("incomplete partitions: a replica that has lost data still does not count towards R when a ring change begins", async () => {
+  const state = incomplete(counting());
+  const has = () => [0, 1, 2].map((partition) => state.has(partition));
+  await state.lose(0);
+  const change = { since: 2, joining: null, leaving: null, gone: [], motions: [] };
+  state.takeRing({ ...ring, epoch: 2, change }, new Set([0, 1, 2]), NONE);
+  assertEquals([has(), state.lacks(2)], [[true, false, false], true]);
+  state.regain(1, state.list().losses.find(({ partition }) => partition === 1)!.lossId);
+  state.lack([1]);
+  assertEquals(has(), [true, true, false]);
+  state.loseAll();
+  assertEquals(has(), [true, true, true]);
+});

@@ -1,0 +1,265 @@
+/**
+ * Decides how far a node may rely on its data directory. This module is pure; `actors/node/trust_keeper.ts` saves its
+ * results.
+ *
+ * A directory may be damaged, moved, restored from a backup, or replaced by an older copy. So the node may have
+ * forgotten four things. For each of them, there is a rule that prevents harm:
+ *
+ * - votes on the ring: the node does not vote, until an operator lets all members vote again;
+ * - acknowledged writes: its answers do not count for reads, until it has fetched the writes from the other owners;
+ * - deletes whose tombstones were collected: its copies may still contain the deleted data. So the node sends nothing
+ *   from a copy until the copy was compared with the other copies or fetched again;
+ * - rounds of tombstone collection: the node could accept data that was deleted. So it accepts no data, until the other
+ *   members have reported the numbers of their rounds.
+ *
+ * Only the other members know whether a directory is an older copy. They may remember a start of the node that its
+ * journal lacks (`actors/node/starts.ts`), or they may have finished a round of tombstone collection without it. A
+ * member that has just joined, or runs on an older copy itself, knows neither. It confirms the node, until another
+ * member objects.
+ *
+ * {@link atStart} and {@link after} collect the {@link Evidence}, and {@link trustOf} turns it into the {@link Trust}.
+ */
+
+import type { Damage } from "../../../storage/engine/engine.ts";
+import type { NodeId } from "../object/ids.ts";
+
+/**
+ * Says how far a node may rely on its data directory, and so which actions are safe. The ring manager, the gossiper,
+ * both stores and tombstone collection read this value.
+ */
+export interface Trust extends Pick<SavedTrust, "missing" | "outdated"> {
+  /** Whether the node may vote on the next ring. */
+  readonly mayVote: boolean;
+  /**
+   * Whether the stores may serve data. False until other members have checked whether the data directory is an older
+   * copy. For an older copy, also false until the store has marked its partitions as outdated.
+   */
+  readonly isConfirmed: boolean;
+  /** Whether the node knows the latest round of tombstone collection, so it can refuse objects of earlier rounds. */
+  readonly knowsCollected: boolean;
+  /** Whether the node must still learn from other members how many rounds of tombstone collection they have run. */
+  readonly isLearningRounds: boolean;
+  /** Whether the replica store and the hint store may accept writes. */
+  readonly mayTake: boolean;
+}
+
+/**
+ * The facts about a data directory that must survive a restart. The node's journal stores them
+ * (`actors/node/trust_record.ts`).
+ */
+export interface SavedTrust {
+  /** Whether the node remembers every Paxos vote that it has cast on changes of the ring. */
+  readonly remembersVotes: boolean;
+  /** Which acknowledged writes the store may lack. `"last"` means only the writes made just before a crash. */
+  readonly missing: "nothing" | "last" | "any";
+  /** The partitions that may still hold deleted values. `"all"` means that every partition may. */
+  readonly outdated: readonly number[] | "all";
+  /**
+   * Whether the node knows the latest round numbers of tombstone collection. `new`: the node has just joined.
+   * `doubted`: the node may have forgotten rounds.
+   */
+  readonly rounds: "sure" | "new" | "doubted";
+}
+
+/** The state to save for a node whose data directory is intact and up to date. */
+export const FULL_TRUST: SavedTrust = {
+  remembersVotes: true,
+  missing: "nothing",
+  outdated: [],
+  rounds: "sure",
+};
+
+/** The state to save for a node whose data directory may be outdated: after a restore, a rollback or journal damage. */
+export const NO_TRUST: SavedTrust = {
+  remembersVotes: false,
+  missing: "any",
+  outdated: "all",
+  rounds: "doubted",
+};
+
+/** The node's membership in the current ring: the other members, and whether the node is joining. */
+export interface PlaceInRing {
+  /** The ids of the other members. */
+  readonly others: readonly NodeId[];
+  /** The members that are being removed by force, and will never answer. */
+  readonly gone: readonly NodeId[];
+  readonly isJoining: boolean;
+}
+
+/** The facts that show whether a node's data directory is up to date. They are collected from the node's start on. */
+export interface Evidence extends SavedTrust, PlaceInRing {
+  /** True if the data directory was moved or restored, until all members have checked that it is up to date. */
+  readonly isCopy: boolean;
+  /** Whether the node was the only member at its start. Then no other node can tell that its directory is outdated. */
+  readonly wasAlone: boolean;
+  /** The members that have accepted a handshake from this node. Unless `isCopy` is set, only the first is kept. */
+  readonly acceptedBy: readonly NodeId[];
+  /** Whether the node has checked with another member that it missed no round of tombstone collection. */
+  readonly hasComparedRounds: boolean;
+}
+
+/** An event that changes how far a node may rely on its data directory. */
+export type TrustEvent =
+  /** The ring has changed. `isOtherCluster` is true if the node has just entered a different cluster. */
+  | PlaceInRing & { readonly kind: "ring"; readonly isOtherCluster: boolean }
+  /** A member has accepted this node in a handshake. */
+  | { readonly kind: "accepted"; readonly member: NodeId }
+  /** The node has checked another member's gossip for rounds of tombstone collection that the node has missed. */
+  | { readonly kind: "comparedRounds" }
+  /** The node has adopted the latest round numbers of tombstone collection from the other members. */
+  | { readonly kind: "learnedRounds" }
+  /** All members have accepted the moved or restored data directory, and the journal has saved this fact. */
+  | { readonly kind: "settled" }
+  /** The data directory is an older copy: a member remembers a run of this node that the directory has no record of. */
+  | { readonly kind: "forgotStart" }
+  /** The other members have finished a round of tombstone collection that this node does not know. */
+  | { readonly kind: "missedRound" }
+  /** An operator lets the node vote on ring changes again: see `actors/admin/restore_votes.ts`. */
+  | { readonly kind: "voteRestored" }
+  /** The store reports whether it may lack writes, and which of its partitions may still hold deleted values. */
+  | StoreTrust & { readonly kind: "storeChecked" }
+  /** The store has lost records. */
+  | { readonly kind: "lostWrites" }
+  /** The store has fetched all missing writes from the other owners. */
+  | { readonly kind: "refilled" }
+  /** The store has updated its list of the partitions that may still hold deleted values. */
+  | { readonly kind: "outdated"; readonly partitions: readonly number[] };
+
+/**
+ * Returns what a starting node knows about the state of its data directory. `hasRounds` is true if the node has saved
+ * this cluster's progress in tombstone collection.
+ */
+export function atStart(
+  saved: SavedTrust,
+  { hasRounds, ...found }: PlaceInRing & { readonly isCopy: boolean; readonly hasRounds: boolean },
+): Evidence {
+  const wasAlone = found.others.length === 0;
+  const rounds = saved.rounds === "sure" && !hasRounds && !wasAlone ? "new" : saved.rounds;
+  return { ...saved, ...found, rounds, wasAlone, acceptedBy: [], hasComparedRounds: false };
+}
+
+/** Returns the facts about the data directory, updated with an event. May return `known` itself if nothing changes. */
+export function after(known: Evidence, event: TrustEvent): Evidence {
+  // After a rollback, ignore the events `refilled` and `outdated` until the store has checked all its partitions.
+  const isStoreBehind = known.outdated === "all";
+  switch (event.kind) {
+    case "ring": {
+      const { others, gone, isJoining, isOtherCluster } = event;
+      return { ...known, others, gone, isJoining, rounds: isOtherCluster ? "new" : known.rounds };
+    }
+    case "accepted": {
+      const isNews = known.isCopy ? !known.acceptedBy.includes(event.member) : known.acceptedBy.length === 0;
+      return isNews ? { ...known, acceptedBy: [...known.acceptedBy, event.member] } : known;
+    }
+    case "comparedRounds":
+      return known.hasComparedRounds ? known : { ...known, hasComparedRounds: true };
+    case "learnedRounds":
+      return { ...known, rounds: "sure" };
+    case "settled":
+      return { ...known, isCopy: false };
+    case "forgotStart":
+      return { ...known, ...NO_TRUST };
+    case "missedRound":
+      // A missed round of tombstone collection usually means that the data directory is an older copy. A joining node
+      // keeps its right to vote, because it can miss a round with an intact directory (simulation seed 9501037).
+      return { ...known, ...NO_TRUST, remembersVotes: known.isJoining && trustOf(known).mayVote };
+    case "voteRestored":
+      return { ...known, remembersVotes: true };
+    case "storeChecked":
+      return { ...known, missing: event.missing, outdated: event.outdated };
+    case "lostWrites":
+      return { ...known, missing: "any" };
+    case "refilled":
+      return isStoreBehind ? known : { ...known, missing: "nothing" };
+    case "outdated":
+      return isStoreBehind ? known : { ...known, outdated: event.partitions };
+  }
+}
+
+/** Decides from the evidence whether the node may vote on rings, serve data and accept objects. */
+export function trustOf(known: Evidence): Trust {
+  const { remembersVotes, isCopy, missing, outdated, rounds, others } = known;
+  const isConfirmed = isChecked(known) && outdated !== "all";
+  const knowsCollected = rounds === "sure" || others.length === 0;
+  return {
+    mayVote: remembersVotes && !isCopy,
+    missing,
+    outdated,
+    isConfirmed,
+    knowsCollected,
+    isLearningRounds: rounds !== "sure",
+    // A new member accepts writes at once, even before it knows the cluster's progress in tombstone collection.
+    mayTake: isConfirmed && (knowsCollected || rounds === "new"),
+  };
+}
+
+/**
+ * Whether other members have checked if this node's data directory is an older copy. The check needs gossip from one
+ * member, and a handshake with one member. A moved or restored directory needs a handshake with all members.
+ */
+export function isChecked(known: Evidence): boolean {
+  const { others, gone, isCopy, wasAlone, acceptedBy, hasComparedRounds } = known;
+  const asked = others.filter((id) => !gone.includes(id));
+  if (asked.length === 0 || wasAlone && !isCopy) return true;
+  return hasComparedRounds && (isCopy ? asked.every((id) => acceptedBy.includes(id)) : acceptedBy.length > 0);
+}
+
+/**
+ * Returns the state to save for a node whose backup is restored into a new cluster. `wasComplete` is true if the node
+ * had all acknowledged writes when the backup was made.
+ */
+export function inNewCluster(wasComplete: boolean): SavedTrust {
+  return wasComplete ? FULL_TRUST : { ...NO_TRUST, remembersVotes: true, rounds: "sure" };
+}
+
+/** Which acknowledged writes a store may lack, and which of its partitions may still hold deleted values. */
+export interface StoreTrust extends Pick<SavedTrust, "missing"> {
+  readonly outdated: readonly number[];
+}
+
+export interface StoreFacts {
+  /** Whether something in the store is damaged, or was cut off by a crash. */
+  readonly isDamaged: boolean;
+  readonly wasIncomplete: boolean;
+  /** Whether the node's journal has saved the id of a store, which shows that the node had a store before. */
+  readonly hadStore: boolean;
+  /** Whether the opened store has the id that is saved in the node's journal. */
+  readonly isTheSame: boolean;
+}
+
+export function mayHaveLost({ isDamaged, wasIncomplete, hadStore, isTheSame }: StoreFacts): boolean {
+  return isDamaged || wasIncomplete || (hadStore && !isTheSame);
+}
+
+export interface FoundStore extends Pick<StoreFacts, "hadStore" | "isTheSame"> {
+  readonly damage: readonly Damage[];
+  readonly partitions: readonly number[];
+}
+
+/** Decides how far a node may rely on a store that it has just opened. */
+export function trustInStore(
+  before: Pick<Trust, "missing" | "outdated">,
+  { damage, partitions, hadStore, isTheSame }: FoundStore,
+  core: { readonly mayHaveLost: typeof mayHaveLost } = { mayHaveLost },
+): StoreTrust {
+  // A truncated record at the end of the log counts as damage too, because it may have been an acknowledged write.
+  const isDamaged = damage.some(({ kind }) => kind !== "rebuilt");
+  const wasIncomplete = before.missing !== "nothing";
+  const isLossy = core.mayHaveLost({ isDamaged, wasIncomplete, hadStore, isTheSame });
+  const isCorrupt = damage.some(({ kind }) => kind === "corrupt") || hadStore && !isTheSame;
+  const known = new Set(isCorrupt || before.outdated === "all" ? partitions : before.outdated);
+  return {
+    missing: !isLossy ? "nothing" : isCorrupt || before.missing === "any" ? "any" : "last",
+    outdated: partitions.filter((partition) => known.has(partition)),
+  };
+}
+
+/** Holds the trust of one node, and saves each change of it. */
+export interface TrustKeeper {
+  /** Says how far the node may rely on its data directory. An event updates this value before the save ends. */
+  readonly now: Trust;
+  /** Called when the data directory turns out to be an older copy. */
+  onOlderCopy: () => void;
+  /** Updates `now` for an event, and saves the result. If saving fails, the promise rejects. */
+  note(event: TrustEvent): Promise<void>;
+}

@@ -1,0 +1,355 @@
+import fc from "fast-check";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import { equalBytes } from "../../../storage/util/bytes.ts";
+import {
+  cancelChange,
+  giveUp,
+  incomingOf,
+  isGone,
+  isLeaving,
+  isStaying,
+  type MoveReport,
+  MOVES_CORE,
+  nextRing,
+  receiversOf,
+  sourcesOf,
+} from "./moves.ts";
+import { type Change, plan } from "./plan.ts";
+import { isColocated } from "./testing/rings.ts";
+import { checkRing, createRing, type Member, ownersOf, type Ring } from "./ring.ts";
+import { decodeRing, encodeRing } from "./ring_codec.ts";
+
+const id = (i: number) => (i * 2654435761 >>> 0).toString(16).padStart(32, "0");
+
+function member(i: number): Member {
+  return { id: id(i), address: `10.0.0.${i}:3001`, zone: `z${i % 3}`, weight: 1 };
+}
+
+const first = createRing({ clusterId: id(0), cluster: "c", n: 3, partitions: 8, member: member(1) });
+
+/**
+ * Returns the reports of the members for which `isHeard` is true. In the reports, these members have copied everything,
+ * and know the ring.
+ */
+function reports(ring: Ring, isHeard: (id: string) => boolean): Map<string, MoveReport> {
+  const ready = new Set(Array.from({ length: ring.partitions }, (_, p) => p));
+  const since = ring.change?.since ?? 1;
+  return new Map(
+    ring.members.filter((m) => isHeard(m.id)).map((m) =>
+      [m.id, { epoch: ring.epoch, since, ready, isEmptied: true }] as const
+    ),
+  );
+}
+
+function finish(from: Ring): Ring {
+  let ring = from;
+  for (let steps = 0; ring.change !== null; steps++) {
+    assert(steps < 100, "it never ends");
+    ring = nextRing(ring, reports(ring, () => true)) ?? ring;
+  }
+  return ring;
+}
+
+function changeOf(ring: Ring, kind: number, pick: number, i: number): Change {
+  const victim = ring.members[pick % ring.members.length]!.id;
+  const changes: Change[] = [
+    { kind: "join", member: member(i) },
+    { kind: "leave", id: victim },
+    { kind: "replace", id: victim, member: member(i) },
+    { kind: "replace", id: victim, member: member(i), isGone: true },
+    { kind: "force-remove", id: victim },
+  ];
+  return changes[kind]!;
+}
+
+/** Whether any R members of `reads` and any W members of `writes` have a member in common. */
+function meets(r: number, reads: readonly string[], w: number, writes: readonly string[]): boolean {
+  const needed = (count: number, list: readonly string[]) => Math.min(count, list.length);
+  const shared = reads.filter((one) => writes.includes(one)).length;
+  // In the worst case, the read asks as many members as possible that missed the write. These must be fewer than R.
+  const missed = reads.length - shared +
+    Math.max(0, shared - Math.max(0, needed(w, writes) - (writes.length - shared)));
+  return needed(r, reads) > missed;
+}
+
+const ids = (members: readonly Member[]) => members.map((one) => one.id);
+
+Deno.test("ring change: every ring is valid, and read and write quorums of consecutive rings overlap", () => {
+  fc.assert(
+    fc.property(
+      fc.array(fc.tuple(fc.nat(4), fc.nat(), fc.integer({ min: 2, max: 9 }), fc.infiniteStream(fc.nat(7))), {
+        maxLength: 8,
+      }),
+      (changes) => {
+        let ring = first;
+        for (const [kind, pick, i, chances] of changes) {
+          const planned = plan(ring, changeOf(ring, kind, pick, i));
+          if (!planned.ok) continue;
+          const path = [ring, planned.begun];
+          for (let ends = 0; path.at(-1)!.change !== null; ends++) {
+            const now = path.at(-1)!;
+            assert(ends < 100, "it never ends");
+            const chance = ends > 50 ? 7 : chances.next().value;
+            const stepped = chance === 0
+              ? cancelled(now)
+              : chance === 1
+              ? giveUp(now, now.members[pick % now.members.length]!.id)
+              : nextRing(
+                now,
+                reports(now, (one) => !isGone(now, one) && (ends > 50 || chances.next().value > 2)),
+              ) ?? (ends > 60 ? cancelled(now) : null);
+            if (stepped === null) continue;
+            assertEquals(checkRing(stepped), null);
+            const bytes = encodeRing(stepped);
+            const decoded = decodeRing(bytes);
+            assert(decoded.ok && equalBytes(encodeRing(decoded.ring), bytes));
+            path.push(stepped);
+          }
+          for (let at = 1; at < path.length; at++) judgeStep(path[at - 1]!, path[at]!);
+          ring = path.at(-1)!;
+          assert(
+            !isColocated(ring) || path.length > 2,
+            "the plan puts replicas into one zone without need",
+          );
+        }
+      },
+    ),
+    { numRuns: 300 },
+  );
+});
+
+function cancelled(ring: Ring): Ring | null {
+  const outcome = cancelChange(ring);
+  return outcome.ok ? outcome.next : null;
+}
+
+/** Checks that a read with one of two successive rings always reaches a member that has a write with the other ring. */
+function judgeStep(before: Ring, after: Ring): void {
+  assertEquals(after.epoch, before.epoch + 1);
+  const phaseOf = (ring: Ring, p: number) => ring.change?.motions.find((one) => one.partition === p)?.phase;
+  for (let p = 0; p < before.partitions; p++) {
+    const [a, b] = [ownersOf(before, p), ownersOf(after, p)];
+    const isCopied = phaseOf(before, p) === "copying" && phaseOf(after, p) === "settling";
+    for (const { r, w } of [{ r: 2, w: 2 }, { r: 1, w: 3 }, { r: 3, w: 1 }]) {
+      const met = (reads: typeof a, writes: typeof a) =>
+        meets(r, ids(reads.owners), w, ids(writes.owners)) ||
+        writes.others.length > 0 && meets(r, ids(reads.owners), w, ids(writes.others));
+      assert(met(a, b), `reads by epoch ${before.epoch}, partition ${p}`);
+      assert(met(b, a), `reads by epoch ${after.epoch}, partition ${p}, flipped: ${isCopied}`);
+    }
+  }
+}
+
+Deno.test("ring change: the next step of a change waits until all members on which it depends have reported", () => {
+  const three = [2, 3].reduce((ring, i) => {
+    const planned = plan(ring, { kind: "join", member: member(i) });
+    assert(planned.ok);
+    return finish(planned.begun);
+  }, first);
+  const planned = plan(three, { kind: "join", member: member(4) });
+  assert(planned.ok);
+  const { begun } = planned;
+  assertEquals(nextRing(begun, new Map()), null);
+  assertEquals(nextRing(begun, reports(begun, (one) => one !== id(4))), null);
+  // A planted bug takes the step too early.
+  assert(nextRing(begun, new Map(), { ...MOVES_CORE, isCopied: () => true }) !== null);
+  const other = new Map([[id(4), {
+    epoch: begun.epoch,
+    since: begun.epoch - 1,
+    ready: new Set([0, 1, 2, 3, 4, 5, 6, 7]),
+  }]]);
+  assertEquals(nextRing(begun, other), null, "a copy for an earlier change does not count for this one");
+  const flipped = nextRing(begun, reports(begun, (one) => one === id(4)))!;
+  assert(flipped.change!.motions.every(({ phase }) => phase === "settling"));
+  const old = new Map(
+    [...reports(flipped, () => true)].map(([one, said]) => [one, { ...said, epoch: begun.epoch }]),
+  );
+  assertEquals(nextRing(flipped, old), null, "no member has reported the new ring yet");
+  assert(nextRing(flipped, old, { ...MOVES_CORE, isSettled: () => true }) !== null);
+  assertEquals(finish(flipped).members.length, 4);
+});
+
+Deno.test("ring change: a change copies no data from a member that is marked as lost, and does not wait for it", () => {
+  const ring = [2, 3, 4].reduce((before, i) => {
+    const planned = plan(before, { kind: "join", member: member(i) });
+    assert(planned.ok);
+    return finish(planned.begun);
+  }, first);
+  const planned = plan(ring, { kind: "force-remove", id: id(2) });
+  assert(planned.ok);
+  let now = planned.begun;
+  for (const { partition } of now.change!.motions) {
+    assertEquals(sourcesOf(now, partition, id(9)).includes(id(2)), false);
+  }
+  while (now.change !== null) now = nextRing(now, reports(now, (one) => one !== id(2)))!;
+  assertEquals([now.members.length, now.removed], [3, [id(2)]]);
+  const leave = plan(ring, { kind: "leave", id: id(2) });
+  assert(leave.ok);
+  const settling = nextRing(leave.begun, reports(leave.begun, () => true))!;
+  assertEquals(nextRing(settling, reports(settling, (one) => one !== id(2))), null, "member 2 is waited for");
+  const given = giveUp(settling, id(2))!;
+  assertEquals(nextRing(given, reports(given, (one) => one !== id(2)))?.members.length, 3);
+});
+
+Deno.test("ring change: a leaving member is removed only after it knows the newest ring and has reported that it has no data or hints", () => {
+  const ring = [2, 3, 4].reduce((before, i) => {
+    const planned = plan(before, { kind: "join", member: member(i) });
+    assert(planned.ok);
+    return finish(planned.begun);
+  }, first);
+  const leave = plan(ring, { kind: "leave", id: id(2) });
+  assert(leave.ok);
+  let now = leave.begun;
+  while (now.change!.motions.length > 0) now = nextRing(now, reports(now, () => true))!;
+  assertEquals([checkRing(now), now.change!.leaving, now.members.length], [null, id(2), 4]);
+  const says = (part: Partial<MoveReport>) => {
+    const all = reports(now, () => true);
+    return nextRing(now, all.set(id(2), { ...all.get(id(2))!, ...part }));
+  };
+  assertEquals(says({ isEmptied: false }), null, "the member still has data or hints");
+  assertEquals(says({ epoch: now.epoch - 1 }), null, "with an older ring, the member may still get hints");
+  assertEquals(says({})?.members.length, 3);
+  assert(nextRing(now, new Map(), { ...MOVES_CORE, isEmptied: () => true }) !== null, "a planted bug");
+  // After a cancellation, the member stays, but without partitions. Partitions that have moved do not return.
+  const stays = cancelChange(now);
+  assert(stays.ok && stays.next.change === null && stays.next.members.length === 4);
+  const given = giveUp(now, id(2))!;
+  assertEquals(nextRing(given, new Map())?.removed, [id(2)]);
+  // A leaving member without partitions is waited for, too, because it may keep hints for others.
+  const again = plan(stays.next, { kind: "leave", id: id(2) });
+  assert(again.ok);
+  assertEquals([again.begun.change?.leaving, again.moves], [id(2), []]);
+  const lost = plan(stays.next, { kind: "force-remove", id: id(2) });
+  assert(lost.ok);
+  assertEquals([lost.begun.change, lost.begun.removed], [null, [id(2)]], "a lost member is not waited for");
+});
+
+Deno.test("ring change: cancelling a join before any partition has moved restores the old owners", () => {
+  const planned = plan(first, { kind: "join", member: member(2) });
+  assert(planned.ok);
+  const undone = cancelChange(planned.begun);
+  assert(undone.ok);
+  assertEquals([undone.next.owners, undone.next.removed, undone.next.change], [first.owners, [id(2)], null]);
+  const flipped = nextRing(planned.begun, reports(planned.begun, () => true))!;
+  const late = cancelChange({ ...flipped, owners: flipped.owners.map((list, p) => p === 0 ? [0] : list) });
+  assert(!late.ok && late.code === "too-late");
+});
+
+Deno.test("ring change: before a partition loses a replica for good, all remaining owners must sync it (simulator seed 20068)", () => {
+  const three = [2, 3].reduce((ring, i) => {
+    const planned = plan(ring, { kind: "join", member: member(i) });
+    assert(planned.ok);
+    return finish(planned.begun);
+  }, first);
+  const planned = plan(three, { kind: "leave", id: id(2) });
+  assert(planned.ok);
+  const { begun } = planned;
+  const [motion] = begun.change!.motions;
+  assertEquals(incomingOf(begun, motion!), []);
+  assertEquals(receiversOf(begun, motion!).sort(), [id(1), id(3)].sort());
+  assertEquals(nextRing(begun, reports(begun, (one) => one !== id(3))), null);
+});
+
+Deno.test("ring change: a change does not wait for a member that is lost during the change (simulator seed 60093)", () => {
+  const ring = [2, 3, 4].reduce((before, i) => {
+    const planned = plan(before, { kind: "join", member: member(i) });
+    assert(planned.ok);
+    return finish(planned.begun);
+  }, first);
+  const planned = plan(ring, { kind: "join", member: member(5) });
+  assert(planned.ok);
+  const settling = nextRing(planned.begun, reports(planned.begun, () => true))!;
+  const undone = cancelChange(settling);
+  assert(undone.ok && undone.next.change !== null);
+  const others = (one: string) => one !== id(2);
+  assertEquals(nextRing(undone.next, reports(undone.next, others))?.change?.motions.length === 0, false);
+  let now = giveUp(undone.next, id(2))!;
+  while (now.change !== null) now = nextRing(now, reports(now, others))!;
+  assertEquals(now.members.length, 5);
+  assert(plan(now, { kind: "force-remove", id: id(2) }).ok);
+});
+
+Deno.test("ring change: if a joining member is marked as lost halfway, the remaining owners copy the partitions that were still moving to it", () => {
+  const two = plan(first, { kind: "join", member: member(2) });
+  assert(two.ok);
+  const three = plan(finish(two.begun), { kind: "join", member: member(3) });
+  assert(three.ok);
+  // Some partitions already have three owners, so the others cannot stay with two.
+  const some = new Map([[id(3), {
+    epoch: three.begun.epoch,
+    since: three.begun.epoch,
+    ready: new Set([0, 1]),
+  }]]);
+  let now = nextRing(three.begun, some)!;
+  assert(!cancelChange(now).ok);
+  now = giveUp(now, id(3))!;
+  const copying = now.change!.motions.find(({ phase }) => phase === "copying")!;
+  assertEquals(receiversOf(now, copying).sort(), [id(1), id(2)].sort());
+  assertEquals(nextRing(now, reports(now, (one) => one === id(1))), null, "both owners need a copy");
+  while (now.change !== null) now = nextRing(now, reports(now, (one) => one !== id(3)))!;
+  assert(plan(now, { kind: "force-remove", id: id(3) }).ok);
+});
+
+Deno.test("ring change: a partition does not move if all its new owners have failed for good, unless its old owners have failed, too", () => {
+  const one = createRing({ clusterId: id(0), cluster: "c", n: 1, partitions: 8, member: member(1) });
+  const planned = plan(one, { kind: "join", member: member(2) });
+  assert(planned.ok);
+  const now = giveUp(planned.begun, id(2))!;
+  assertEquals(nextRing(now, reports(now, (one) => one !== id(2))), null);
+  const undone = cancelChange(now);
+  assert(undone.ok);
+  assertEquals([undone.next.members.length, undone.next.owners], [1, one.owners]);
+  // If the old owner is lost, too, there is nothing left to wait for.
+  assert(nextRing(giveUp(now, id(1))!, new Map()) !== null);
+});
+
+/** Returns the first ring of a change in a cluster of the members 1 to 4. */
+function beginWithFour(change: Change): Ring {
+  const four = [2, 3, 4].reduce((ring, i) => {
+    const planned = plan(ring, { kind: "join", member: member(i) });
+    assert(planned.ok);
+    return finish(planned.begun);
+  }, first);
+  const planned = plan(four, change);
+  assert(planned.ok);
+  return planned.begun;
+}
+
+Deno.test("ring change: if no membership change is in progress, advancing it, cancelling it or giving up on a member has no effect", () => {
+  const refused = cancelChange(first);
+  assertEquals([nextRing(first, reports(first, () => true)), giveUp(first, id(1))], [null, null]);
+  assertEquals(refused.ok || refused.code, "no-change");
+  assertEquals([isStaying(first, id(1)), isLeaving(first, id(1))], [true, false]);
+});
+
+Deno.test("ring change: isStaying() is false for joining, leaving and dead members, and isLeaving() is false for dead members", () => {
+  const handover = beginWithFour({ kind: "replace", id: id(2), member: member(5) });
+  assertEquals([1, 2, 5].map((i) => isStaying(handover, id(i))), [true, false, false]);
+  assertEquals([1, 2, 5].map((i) => isLeaving(handover, id(i))), [false, true, false]);
+  const lost = beginWithFour({ kind: "force-remove", id: id(2) });
+  assertEquals([isStaying(lost, id(2)), isLeaving(lost, id(2))], [false, false]);
+  const other = giveUp(lost, id(3))!;
+  assertEquals([isStaying(other, id(3)), giveUp(other, id(3)), giveUp(other, id(77))], [false, null, null]);
+});
+
+Deno.test("ring change: a new owner copies its partition from all other owners, including outgoing ones", () => {
+  const copying = beginWithFour({ kind: "join", member: member(5) });
+  const { partition } = copying.change!.motions[0]!;
+  const before = ids(ownersOf(copying, partition).owners);
+  assertEquals(sourcesOf(copying, partition, id(5)).sort(), before.toSorted());
+  assertEquals(sourcesOf(copying, partition, before[0]!).sort(), before.slice(1).sort());
+  const settling = nextRing(copying, reports(copying, () => true))!;
+  assertEquals(sourcesOf(settling, partition, id(5)).sort(), before.toSorted());
+  const motion = settling.change!.motions.find((one) => one.partition === partition)!;
+  assertEquals([incomingOf(settling, motion), receiversOf(settling, motion)], [[], []]);
+});
+
+Deno.test("ring change: cancelling a half-done replacement keeps both nodes, or fails if they share an address", () => {
+  const address = member(4).address;
+  const outcomes = [member(5), { ...member(5), address }].map((member) => {
+    const begun = beginWithFour({ kind: "replace", id: id(4), member, isGone: true });
+    const cancelled = cancelChange(nextRing(begun, reports(begun, () => true))!);
+    return cancelled.ok ? cancelled.next.members.length : cancelled.code;
+  });
+  assertEquals(outcomes, [5, "too-late"]);
+});

@@ -1,0 +1,105 @@
+/**
+ * The place of a key in one ring: the partition of the key, and the nodes that take part in requests for this
+ * partition. A request uses one place. If the ring changes, the request may start again with a new place.
+ *
+ * In Dynamo, the next nodes on the ring stand in for owners that are away (section 4.6). Here each partition has its
+ * own list of owners, so there is no next node. Instead, the stand-ins are the owners of the partitions that follow, in
+ * order, and then all other members. So every coordinator finds the same stand-ins, and hints for different partitions
+ * are spread over all members.
+ */
+
+import type { NodeId } from "../object/ids.ts";
+import { isStaying } from "./moves.ts";
+import { ownersOf, preferenceList, type Ring } from "./ring.ts";
+
+/** The functions that find the owners of a partition. */
+interface Owners {
+  readonly preferenceList: typeof preferenceList;
+  readonly othersOf: (ring: Ring, partition: number) => ReturnType<typeof ownersOf>["others"];
+}
+
+/** A partition, and the nodes that take part in requests for it, as one ring defines them. */
+export class Place {
+  /** The owners of the partition, in order of preference. */
+  readonly replicas: readonly NodeId[];
+  /** While the partition moves: the owners (old or new) that get writes but serve no reads. Otherwise empty. */
+  readonly others: readonly NodeId[];
+  /** All nodes that a write is sent to: `replicas` and `others`. */
+  readonly recipients: readonly NodeId[];
+  /** The orders in which a read may ask the replicas. If this node is a replica, it comes first in every order. */
+  readonly orders: readonly (readonly NodeId[])[];
+  #hintHolders: readonly NodeId[] | undefined;
+  #standIns: readonly NodeId[] | undefined;
+
+  constructor(readonly ring: Ring, readonly partition: number, core: Owners, self: NodeId) {
+    this.replicas = core.preferenceList(ring, partition).map(({ id }) => id);
+    this.others = ring.change === null ? [] : core.othersOf(ring, partition).map(({ id }) => id);
+    this.recipients = [...new Set([...this.replicas, ...this.others])];
+    const [own, away] = [true, false].map((isOwn) => this.replicas.filter((id) => (id === self) === isOwn));
+    const orders = away!.map((_, first) => [...own!, ...away!.slice(first), ...away!.slice(0, first)]);
+    this.orders = orders.length > 0 ? orders : [this.replicas];
+  }
+
+  get epoch(): number {
+    return this.ring.epoch;
+  }
+
+  /** The members that may hold hints for the partition, in the order in which they are asked. */
+  get hintHolders(): readonly NodeId[] {
+    return this.#hintHolders ??= hintHoldersOf(this.ring, this.partition);
+  }
+
+  /** The members that may get new hints for the partition, in the order in which they are asked. */
+  get standIns(): readonly NodeId[] {
+    return this.#standIns ??= standInsOf(this.ring, this.partition);
+  }
+
+  /**
+   * Chooses the next stand-in for a replica. The first choice is a healthy node in a zone without another copy, so that
+   * the copies stay in as many zones as before. `used` are the stand-ins that were asked already.
+   */
+  nextStandIn(
+    isDown: (node: NodeId) => boolean,
+    replica: NodeId,
+    used: readonly NodeId[],
+  ): NodeId | undefined {
+    const zones = new Map(this.ring.members.map(({ id, zone }) => [id, zone]));
+    const healthy = this.standIns.filter((id) => !used.includes(id) && !isDown(id));
+    const takenZones = [...this.recipients.filter((id) => id !== replica), ...used].map((id) =>
+      zones.get(id)
+    );
+    return healthy.find((id) => !takenZones.includes(zones.get(id))) ?? healthy[0];
+  }
+}
+
+/**
+ * The members that do not own a partition, in the order in which they stand in for its owners.
+ *
+ * @example
+ * ```ts
+ * import { hintHoldersOf } from "./preference_list.ts";
+ * import { createRing } from "./ring.ts";
+ * import { assertEquals } from "@std/assert";
+ *
+ * const member = (id: string) => ({ id: id.repeat(16), address: `127.0.0.1:${id}`, zone: "z", weight: 1 });
+ * const members = ["0a", "0b", "0c", "0d"].map(member);
+ * const seed = { clusterId: "00".repeat(16), cluster: "c", n: 2, partitions: 3, member: members[0]! };
+ * const ring = { ...createRing(seed), members, owners: [[0, 1], [3, 0], [1, 2]] };
+ * assertEquals(hintHoldersOf(ring, 0), [members[3]!.id, members[2]!.id]);
+ * ```
+ */
+export function hintHoldersOf(ring: Ring, partition: number): NodeId[] {
+  const { owners, others } = ownersOf(ring, partition);
+  const seen = new Set([...owners, ...others].map(({ id }) => id));
+  const primaries = seen.size;
+  for (let step = 1; step < ring.partitions && seen.size < ring.members.length; step++) {
+    for (const { id } of preferenceList(ring, (partition + step) % ring.partitions)) seen.add(id);
+  }
+  for (const { id } of ring.members) seen.add(id);
+  return [...seen].slice(primaries);
+}
+
+/** The members that may get new hints for a partition. Members that join or leave get none: they may soon be gone. */
+export function standInsOf(ring: Ring, partition: number): NodeId[] {
+  return hintHoldersOf(ring, partition).filter((id) => isStaying(ring, id));
+}

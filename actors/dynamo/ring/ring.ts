@@ -1,0 +1,285 @@
+/**
+ * The ring: which nodes are members, and which members own each of the Q equal partitions of the key space (Dynamo,
+ * section 6.2, strategy 3). A ring is an immutable value with an epoch. It changes only by a vote of the members
+ * (`paxos.ts`), and gossip spreads it.
+ */
+
+import type { NodeId } from "../object/ids.ts";
+import { clientKeyOf } from "../object/stored_key.ts";
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
+import { murmur3 } from "../../../storage/util/murmur3.ts";
+
+/** The hash that maps keys to partitions. Nodes compare its name when they connect, and when a node joins. */
+export const HASH_NAME = "murmur3-32";
+
+/** A ring member. */
+export type Member = {
+  readonly id: NodeId;
+  /** The member's address when it joined, `host:port`. `actors/dynamo/gossip/addresses.ts` knows the current one. */
+  readonly address: string;
+  /** A zone is a group of machines that may fail together. The replicas of a partition are spread over the zones. */
+  readonly zone: string;
+  /** The member's share of the partitions, relative to other members. Greater than 0. */
+  readonly weight: number;
+};
+
+/** A new zone and weight for a member. */
+export type MemberUpdate = Pick<Member, "id" | "zone" | "weight">;
+
+/** Returns the members with their new zones and weights. */
+export function applyUpdates(members: readonly Member[], updates: readonly MemberUpdate[] = []): Member[] {
+  const byId = new Map(updates.map(({ id, zone, weight }) => [id, { zone, weight }]));
+  return members.map((member) => ({ ...member, ...byId.get(member.id) }));
+}
+
+/**
+ * A partition that is moving to new owners (`moves.ts`). In the phase `copying`, the old owners serve reads, and the
+ * field `others` lists the new owners. In the phase `settling`, the new owners serve reads, and `others` lists the old
+ * owners. `Ring.owners` always lists the owners that serve reads.
+ */
+export type Motion = {
+  readonly partition: number;
+  readonly phase: "copying" | "settling";
+  readonly others: readonly number[];
+};
+
+/** A membership change that is under way. */
+export type RingChange = {
+  /** The ring version (epoch) in which this membership change began. This number identifies the change. */
+  readonly since: number;
+  readonly joining: NodeId | null;
+  /** The member that leaves when all its partitions have moved. */
+  readonly leaving: NodeId | null;
+  /** Members that will never come back, sorted. Nothing is copied from them, and the change does not wait for them. */
+  readonly gone: readonly NodeId[];
+  readonly motions: readonly Motion[];
+  /**
+   * The zones and weights that members get when the change is complete, sorted by id; absent if there are none. Until
+   * then the ring keeps the old ones. So after a cancelled change, it names no zones that its owners do not follow.
+   */
+  readonly updates?: readonly MemberUpdate[];
+};
+
+/** An assignment of partitions to members, numbered by its epoch. */
+export type Ring = {
+  /** 16 random bytes, as hex. */
+  readonly clusterId: string;
+  readonly cluster: string;
+  /** The version of the ring, from 1 on. */
+  readonly epoch: number;
+  /** The number of replicas of each key (N). It never changes. */
+  readonly n: number;
+  /** The number of partitions (Q). It never changes. */
+  readonly partitions: number;
+  /** The members, sorted by id. */
+  readonly members: readonly Member[];
+  /** For each partition, the owners that serve reads, in preference order, as indexes into `members`. */
+  readonly owners: readonly (readonly number[])[];
+  /** The ids of former members, sorted. They can never be members again. */
+  readonly removed: readonly NodeId[];
+  readonly change: RingChange | null;
+};
+
+type RingSeed = Pick<Ring, "clusterId" | "cluster" | "n" | "partitions"> & { readonly member: Member };
+
+/** Creates the ring of a new cluster. @throws {RangeError} when a value is out of its limits */
+export function createRing({ clusterId, cluster, n, partitions, member }: RingSeed): Ring {
+  const owners = Array.from({ length: partitions }, () => [0]);
+  const seed = { clusterId, cluster, epoch: 1, n, partitions };
+  const ring: Ring = { ...seed, members: [member], owners, removed: [], change: null };
+  const fault = checkRing(ring);
+  if (fault !== null) throw new RangeError(`cannot create the ring: ${fault}`);
+  return ring;
+}
+
+/** Returns the partition of a key. All fields of one Redis hash map to the same partition. */
+export function partitionOf(key: Uint8Array, partitions: number): number {
+  return Math.floor(murmur3(clientKeyOf(key)) * partitions / 0x1_0000_0000);
+}
+
+export interface PartitionOwners {
+  /** The partition's owners. A read needs answers from R of them, and a write needs acknowledgements from W. */
+  readonly owners: readonly Member[];
+  /** While the partition moves: the future or former owners. A write also needs W acknowledgements from them. */
+  readonly others: readonly Member[];
+  readonly phase: Motion["phase"] | null;
+}
+
+const placements = new WeakMap<Ring, readonly PartitionOwners[]>();
+
+/** The members that take part in requests for a partition. Repeated calls return the same object. */
+export function ownersOf(ring: Ring, partition: number): PartitionOwners {
+  let all = placements.get(ring);
+  if (all === undefined) {
+    const membersAt = (indexes: readonly number[]) => indexes.map((index) => ring.members[index]!);
+    const motions = new Map(ring.change?.motions.map((motion) => [motion.partition, motion]));
+    all = ring.owners.map((owners, partition) => {
+      const { others = [], phase = null } = motions.get(partition) ?? {};
+      return { owners: membersAt(owners), others: membersAt(others), phase };
+    });
+    placements.set(ring, all);
+  }
+  const placed = all[partition];
+  if (placed === undefined) {
+    throw new RangeError(`partition ${partition} does not exist: the ring has ${ring.partitions} partitions`);
+  }
+  return placed;
+}
+
+/** The owners of a partition in preference order (Dynamo, section 4.3). */
+export function preferenceList(ring: Ring, partition: number): readonly Member[] {
+  return ownersOf(ring, partition).owners;
+}
+
+/** How many replicas a key has, how many must answer a read, and how many must acknowledge a write. */
+export type Quorum = { readonly n: number; readonly r: number; readonly w: number };
+
+/** Limits N, R and W to the number of ring members, including members that are down. */
+export function effectiveQuorum(ring: Ring, n: number, r: number, w: number): Quorum {
+  const size = ring.members.length;
+  return { n: Math.min(n, size), r: Math.min(r, size), w: Math.min(w, size) };
+}
+
+/** Whether there are fewer members than each key should have replicas. */
+export function underReplicated(ring: Ring): boolean {
+  return ring.members.length < ring.n;
+}
+
+const HEX_ID = /^[0-9a-f]{32}$/;
+
+/** Returns what is wrong with a ring that comes from a disk or from another node, or null. */
+export function checkRing(ring: Ring): string | null {
+  const { n, partitions, members, owners } = ring;
+  if (!HEX_ID.test(ring.clusterId)) return "the cluster id is not 32 hex digits";
+  if (!isName(ring.cluster, 1)) return `the cluster name is not 1 to ${LIMITS.nameBytes} bytes of text`;
+  if (!isCount(ring.epoch, Number.MAX_SAFE_INTEGER)) return `epoch ${ring.epoch} is not positive`;
+  if (!isCount(n, LIMITS.replicas)) return `n ${n} is not from 1 to ${LIMITS.replicas}`;
+  if (!isCount(partitions, LIMITS.partitions)) {
+    return `partitions ${partitions} is not from 1 to ${LIMITS.partitions}`;
+  }
+  if (!isCount(members.length, LIMITS.members)) {
+    return `${members.length} members are not from 1 to ${LIMITS.members}`;
+  }
+  if (owners.length !== partitions) return `owners for ${owners.length} of ${partitions} partitions`;
+  return checkMembers(ring) ?? checkOwners(ring) ?? checkChange(ring);
+}
+
+/** Returns what is wrong with a member, or null. */
+export function checkMember(member: Member): string | null {
+  if (!HEX_ID.test(member.id)) return `member id ${member.id} is not 32 hex digits`;
+  if (!isName(member.address, 1)) {
+    return `the address of ${member.id} is not 1 to ${LIMITS.nameBytes} bytes of text`;
+  }
+  if (!isName(member.zone, 0)) return `the zone of ${member.id} is longer than ${LIMITS.nameBytes} bytes`;
+  if (!(member.weight >= MIN_WEIGHT && member.weight <= MAX_WEIGHT)) {
+    return `the weight of ${member.id} is not from ${MIN_WEIGHT} to ${MAX_WEIGHT}`;
+  }
+  return null;
+}
+
+/** The limits of a member's weight. A weight outside them is probably a typing error. */
+const MIN_WEIGHT = 0.001;
+const MAX_WEIGHT = 1000;
+
+function checkMembers({ members, removed }: Ring): string | null {
+  for (const member of members) {
+    const fault = checkMember(member);
+    if (fault !== null) return fault;
+  }
+  const ids = members.map(({ id }) => id);
+  if (!isAscending(ids)) return "members are not sorted by id, or one is listed twice";
+  if (removed.length > LIMITS.removedMembers) return `more than ${LIMITS.removedMembers} removed members`;
+  if (!removed.every((id) => HEX_ID.test(id))) return "a removed id is not 32 hex digits";
+  if (!isAscending(removed)) return "removed ids are not sorted, or one is listed twice";
+  const gone = new Set(removed);
+  const returned = ids.find((id) => gone.has(id));
+  return returned === undefined ? null : `member ${returned} was removed`;
+}
+
+function checkOwners(ring: Ring): string | null {
+  const copies = copiesOf(ring);
+  for (const [partition, owners] of ring.owners.entries()) {
+    const fault = checkList(owners, ring.members, copies);
+    if (fault !== null) return `partition ${partition} has ${fault}`;
+  }
+  return null;
+}
+
+/** How many owners a partition may have. During a join or leave, both the count before and after it are allowed. */
+function copiesOf({ n, members, change }: Ring): ReadonlySet<number> {
+  const isGrowingOrShrinking = change !== null && (change.joining ?? change.leaving) !== null;
+  const least = isGrowingOrShrinking ? members.length - 1 : members.length;
+  return new Set([members.length, least].map((size) => Math.min(n, size)));
+}
+
+function checkList(
+  list: readonly number[],
+  members: readonly Member[],
+  copies: ReadonlySet<number>,
+): string | null {
+  if (!copies.has(list.length)) return `${list.length} owners instead of ${[...copies].join(" or ")}`;
+  for (const [i, owner] of list.entries()) {
+    if (!Number.isInteger(owner) || members[owner] === undefined) return `no member as owner ${owner}`;
+    if (list.indexOf(owner) !== i) return `owner ${owner} twice`;
+  }
+  return null;
+}
+
+function checkChange(ring: Ring): string | null {
+  const { members, owners, epoch, change } = ring;
+  if (change === null) return null;
+  const { since, joining, leaving, gone, motions } = change;
+  if (!isCount(since, epoch)) return `a change that began at epoch ${since}`;
+  const indexOf = (id: NodeId | null) => members.findIndex((member) => member.id === id);
+  const [joiner, leaver] = [indexOf(joining), indexOf(leaving)];
+  if (joining !== null && joiner < 0) return `${joining} joins, but is not a member`;
+  if (leaving !== null && leaver < 0) return `${leaving} leaves, but is not a member`;
+  const stranger = gone.find((id) => indexOf(id) < 0);
+  if (stranger !== undefined) return `${stranger} is marked as lost, but is not a member`;
+  if (!isAscending(gone)) return "the ids of lost members are not sorted, or one is listed twice";
+  if (joining !== null && joining === leaving) return `${joining} joins and leaves`;
+  if (motions.length === 0 && leaving === null) return "a change with nothing to move";
+  const updateFault = checkUpdates(members, change.updates);
+  if (updateFault !== null) return updateFault;
+  const copies = copiesOf(ring);
+  const moving = new Set<number>();
+  let last = -1;
+  for (const { partition, phase, others } of motions) {
+    if (!Number.isInteger(partition) || partition <= last || partition >= owners.length) {
+      return `partition ${partition} moves out of order`;
+    }
+    last = partition;
+    moving.add(partition);
+    const fault = checkList(others, members, copies);
+    if (fault !== null) return `partition ${partition}, moving, has ${fault}`;
+    const [before, after] = phase === "copying" ? [owners[partition]!, others] : [others, owners[partition]!];
+    if (before.includes(joiner)) return `partition ${partition} was the joining member's before it moved`;
+    if (after.includes(leaver)) return `partition ${partition} moves to the member that leaves`;
+  }
+  const stays = owners.findIndex((list, partition) => list.includes(leaver) && !moving.has(partition));
+  return stays < 0 ? null : `partition ${stays} stays with the member that leaves`;
+}
+
+function checkUpdates(members: readonly Member[], updates: RingChange["updates"]): string | null {
+  if (updates === undefined) return null;
+  const ids = updates.map(({ id }) => id);
+  if (ids.length === 0 || !isAscending(ids)) return "the updated members are not sorted, or there are none";
+  const stranger = ids.find((id) => !members.some((member) => member.id === id));
+  if (stranger !== undefined) return `${stranger} is updated, but is not a member`;
+  return applyUpdates(members, updates).map(checkMember).find((fault) => fault !== null) ?? null;
+}
+
+function isCount(value: number, most: number): boolean {
+  return Number.isSafeInteger(value) && value >= 1 && value <= most;
+}
+
+function isName(text: string, leastBytes: number): boolean {
+  if (!text.isWellFormed()) return false;
+  const sizeBytes = encodeUtf8(text).length;
+  return sizeBytes >= leastBytes && sizeBytes <= LIMITS.nameBytes;
+}
+
+function isAscending(ids: readonly string[]): boolean {
+  return ids.every((id, i) => i === 0 || ids[i - 1]! < id);
+}

@@ -1,0 +1,187 @@
+/**
+ * The binary form of a ring, for the journal and for gossip. Nodes compare the checksums to find out whether their
+ * rings are the same.
+ *
+ * All integers are big-endian. A text is its length as u16, and its UTF-8 bytes. An id is its 16 bytes.
+ *
+ * ```text
+ * u8   format, 2                        u16  members, then per member, ascending by id:
+ * id   cluster id                            id, f64 weight, text address, text zone
+ * text cluster name                     u32  removed ids, then each id, ascending
+ * u64  epoch                            per partition a list of owners
+ * u8   n                                u8   0 at rest; 1 and a change; or 2, a change and its updates
+ * u32  partitions                       u32  CRC-32C of everything before it
+ *
+ * a list of owners   u8 how many, then u16 each: indexes of members
+ * a change           u64 epoch in which it began; joining and leaving member, each u8 1 and an id, or u8 0; u16 members
+ *                    that never come back, then each id, ascending; u32 partitions that move, then for each, ascending:
+ *                    u32 partition, u8 phase (0 copying, 1 settling), a list of owners (`others` in `ring.ts`)
+ * updates            u16 members, then per member, ascending by id: id, f64 weight, text zone
+ * ```
+ *
+ * Format 1 cannot describe a membership change. Its lists of owners have no length, because each has min(n, members)
+ * owners. This program reads format 1, but never writes it.
+ *
+ * The encoding is canonical: each ring has exactly one encoding in format 2.
+ */
+
+import { ByteReader, LayoutError } from "../../../storage/util/byte_reader.ts";
+import { ByteWriter } from "../../../storage/util/byte_writer.ts";
+import { u32At } from "../../../storage/util/bytes.ts";
+import { crc32c } from "../../../storage/util/crc32c.ts";
+import { checkRing, type Member, type Motion, type Ring, type RingChange } from "./ring.ts";
+
+const FORMAT = 2;
+const FORMAT_OF_REST = 1;
+const CHECKSUM_BYTES = 4;
+const [AT_REST, CHANGING, UPDATING] = [0, 1, 2];
+
+/** Identifies a ring in gossip: its epoch, and the CRC-32C of its bytes. */
+export type RingDigest = { readonly epoch: number; readonly checksum: number };
+
+/** A decoded ring, or an error: the bytes are from a later release (`newer-format`), or are invalid (`unsound`). */
+export type DecodedRing =
+  | { readonly ok: true; readonly ring: Ring }
+  | { readonly ok: false; readonly code: "damaged" | "newer-format" | "unsound"; readonly message: string };
+
+export function encodeRing(ring: Ring): Uint8Array<ArrayBuffer> {
+  const writer = new ByteWriter(4 * ring.partitions);
+  writer.u8(FORMAT);
+  writer.hex(ring.clusterId);
+  writer.name(ring.cluster);
+  writer.u64(ring.epoch);
+  writer.u8(ring.n);
+  writer.u32(ring.partitions);
+  writer.u16(ring.members.length);
+  for (const member of ring.members) {
+    writer.hex(member.id);
+    writer.f64(member.weight);
+    writer.name(member.address);
+    writer.name(member.zone);
+  }
+  writer.u32(ring.removed.length);
+  for (const id of ring.removed) writer.hex(id);
+  for (const owners of ring.owners) writeOwners(writer, owners);
+  writer.u8(ring.change === null ? AT_REST : ring.change.updates === undefined ? CHANGING : UPDATING);
+  if (ring.change !== null) writeChange(writer, ring.change);
+  writer.u32(crc32c(writer.result));
+  return writer.result.slice();
+}
+
+function writeOwners(writer: ByteWriter, owners: readonly number[]): void {
+  writer.u8(owners.length);
+  for (const owner of owners) writer.u16(owner);
+}
+
+function writeChange(writer: ByteWriter, change: RingChange): void {
+  const { since, joining, leaving, gone, motions, updates } = change;
+  writer.u64(since);
+  for (const id of [joining, leaving]) {
+    writer.u8(id === null ? 0 : 1);
+    if (id !== null) writer.hex(id);
+  }
+  writer.u16(gone.length);
+  for (const id of gone) writer.hex(id);
+  writer.u32(motions.length);
+  for (const { partition, phase, others } of motions) {
+    writer.u32(partition);
+    writer.u8(phase === "copying" ? 0 : 1);
+    writeOwners(writer, others);
+  }
+  if (updates === undefined) return;
+  writer.u16(updates.length);
+  for (const { id, weight, zone } of updates) {
+    writer.hex(id);
+    writer.f64(weight);
+    writer.name(zone);
+  }
+}
+
+/** Decodes and checks a ring. If the bytes are damaged, `ok` is false; the function never throws. */
+export function decodeRing(bytes: Uint8Array): DecodedRing {
+  if (bytes.length < 1 + CHECKSUM_BYTES) return failed("damaged", "too short");
+  const body = bytes.subarray(0, bytes.length - CHECKSUM_BYTES);
+  if (crc32c(body) !== u32At(bytes, body.length)) return failed("damaged", "the checksum does not match");
+  if (body[0]! > FORMAT) return failed("newer-format", `format ${body[0]}, this program knows ${FORMAT}`);
+  try {
+    const ring = readRing(new ByteReader(body));
+    const fault = checkRing(ring);
+    return fault === null ? { ok: true, ring } : failed("unsound", fault);
+  } catch (error) {
+    if (error instanceof LayoutError) return failed("unsound", error.message);
+    throw error;
+  }
+}
+
+const digests = new WeakMap<Ring, RingDigest>();
+
+/** Returns the epoch and the checksum of a ring. The checksum is computed only once for each ring. */
+export function ringDigest(ring: Ring): RingDigest {
+  let digest = digests.get(ring);
+  if (digest === undefined) {
+    const bytes = encodeRing(ring);
+    digest = { epoch: ring.epoch, checksum: u32At(bytes, bytes.length - CHECKSUM_BYTES) };
+    digests.set(ring, digest);
+  }
+  return digest;
+}
+
+export function sameRing(a: Ring, b: Ring): boolean {
+  if (a === b) return true;
+  return a.epoch === b.epoch && ringDigest(a).checksum === ringDigest(b).checksum;
+}
+
+function failed(code: "damaged" | "newer-format" | "unsound", message: string): DecodedRing {
+  return { ok: false, code, message: `ring: ${message}` };
+}
+
+function readRing(reader: ByteReader): Ring {
+  const format = reader.u8();
+  if (format !== FORMAT && format !== FORMAT_OF_REST) {
+    throw new LayoutError(`the ring has the unknown format ${format}`);
+  }
+  const clusterId = reader.hex(16);
+  const cluster = reader.name();
+  const epoch = reader.u64();
+  const n = reader.u8();
+  const partitions = reader.u32();
+  const members: Member[] = [];
+  for (let left = reader.u16(); left > 0; left--) {
+    const id = reader.hex(16);
+    const weight = reader.f64();
+    members.push({ id, address: reader.name(), zone: reader.name(), weight });
+  }
+  const removed = reader.many(reader.u32(), 16, () => reader.hex(16));
+  const copies = Math.min(n, members.length);
+  if (copies === 0) throw new LayoutError("the ring has no members, or N is 0");
+  const isOld = format === FORMAT_OF_REST;
+  const owners = isOld
+    ? reader.many(partitions, 2 * copies, () => reader.many(copies, 2, () => reader.u16()))
+    : reader.many(partitions, 3, () => readOwners(reader));
+  const change = isOld ? null : readChange(reader);
+  reader.done();
+  return { clusterId, cluster, epoch, n, partitions, members, owners, removed, change };
+}
+
+function readChange(reader: ByteReader): RingChange | null {
+  const state = reader.u8();
+  if (state === AT_REST) return null;
+  if (state > UPDATING) throw new LayoutError(`expected 0, 1 or 2 before a change, not ${state}`);
+  const since = reader.u64();
+  const joining = reader.flag() ? reader.hex(16) : null;
+  const leaving = reader.flag() ? reader.hex(16) : null;
+  const gone = reader.many(reader.u16(), 16, () => reader.hex(16));
+  const motions = reader.many(reader.u32(), 8, (): Motion => {
+    const partition = reader.u32();
+    const phase = reader.flag() ? "settling" : "copying";
+    return { partition, phase, others: readOwners(reader) };
+  });
+  const change = { since, joining, leaving, gone, motions };
+  if (state === CHANGING) return change;
+  const readUpdate = () => ({ id: reader.hex(16), weight: reader.f64(), zone: reader.name() });
+  return { ...change, updates: reader.many(reader.u16(), 26, readUpdate) };
+}
+
+function readOwners(reader: ByteReader): number[] {
+  return reader.many(reader.u8(), 2, () => reader.u16());
+}

@@ -1,0 +1,29 @@
+/**
+ * Limits a listing to the keys that a user may read. Pure functions.
+ *
+ * A user may be limited to keys with certain prefixes. It is not enough to list all keys and then remove the forbidden
+ * ones: a short page or a cursor would show whether a forbidden key follows a guess, and a few hundred guesses would
+ * spell out its name. So the key lister searches only the ranges of the user's prefixes, and never sees another key.
+ */
+
+import type { User } from "../messages/users.ts";
+import type { Failure } from "../dynamo/quorum/failure.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import type { ListRequest, NarrowedRequest } from "../messages/listing_protocol.ts";
+
+/** Narrows a listing request to the keys that `user` may read. A null user may read all keys. */
+export function narrowed(user: User | null, request: ListRequest): NarrowedRequest | Failure {
+  if (user === null || user.prefixes.length === 0) return request;
+  const { prefix } = request;
+  const own = user.prefixes.map(encodeUtf8);
+  const within = own.some((one) => beginsWith(prefix, one))
+    ? [prefix]
+    : own.filter((one) => beginsWith(one, prefix));
+  if (within.length > 0) return { ...request, within };
+  const message = `user ${user.name} may not read keys with this prefix`;
+  return { ok: false, code: "forbidden", message, definite: true };
+}
+
+function beginsWith(key: Uint8Array, prefix: Uint8Array): boolean {
+  return prefix.length <= key.length && prefix.every((byte, at) => key[at] === byte);
+}

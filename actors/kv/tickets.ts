@@ -1,0 +1,93 @@
+/**
+ * Tracks the requests of an actor that have no answer yet. `Tickets` numbers the requests to the coordinator, and the
+ * coordinator's answer contains the same number. `Questions` cancels the requests to other members.
+ */
+
+import type { GetOutcome, PutOutcome } from "../messages/coordinator_protocol.ts";
+import type { FailureCode } from "../dynamo/quorum/failure.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import type { Random } from "../../storage/env/environment.ts";
+import { NumberMap } from "../../storage/util/number_map.ts";
+import type { TellResult } from "../runtime/messages.ts";
+
+/** A request that was passed to the coordinator. */
+export interface Ticket {
+  /** The object that gets the answer, for example the session of a client. */
+  readonly waiter: { answer(ticket: Ticket, outcome: GetOutcome | PutOutcome): void };
+  /** The number that the client has given the request. */
+  readonly number: number;
+  readonly deadline: number;
+  /** The size of the request. It counts towards the limit on the bytes that one client may have in flight. */
+  readonly sizeBytes: number;
+  /** Whether the request is a write. A write that is reported as failed may still have taken effect. */
+  readonly isWrite: boolean;
+}
+
+/** How long after its deadline a request still waits for the coordinator's answer. After that, it fails. */
+const GRACE_MS = 250;
+
+export class Tickets {
+  readonly #open = new NumberMap<Ticket>();
+  #last: number;
+
+  /** Request numbers begin at a random value, so that a late answer from before a restart matches no new request. */
+  constructor(random: Pick<Random, "integer">) {
+    this.#last = random.integer(2 ** 31) * 2 ** 20;
+  }
+
+  /** Add a request. Returns its number, which the coordinator's answer will contain. */
+  open(ticket: Ticket): number {
+    this.#open.set(++this.#last, ticket);
+    return this.#last;
+  }
+
+  /** Pass the outcome of a request to its `waiter`. */
+  answer(number: number, outcome: GetOutcome | PutOutcome): void {
+    const ticket = this.#open.delete(number);
+    ticket?.waiter.answer(ticket, outcome);
+  }
+
+  /** Fail a request that the coordinator did not accept. The request has certainly changed nothing. */
+  refuse(number: number, result: TellResult): void {
+    const [code, message] = result === "overloaded"
+      ? ["overloaded", "this node has too many requests; try again"] as const
+      : ["unavailable", "the coordinator of this node is restarting; try again"] as const;
+    this.answer(number, { ok: false, code, message, definite: true });
+  }
+
+  /** Fail all requests, because the coordinator has crashed and lost them. */
+  abandon(): void {
+    this.#failUntil(Infinity, "unavailable", "the coordinator of this node crashed during the request");
+  }
+
+  /** Fail all requests whose deadline has passed. */
+  sweep(now: number): void {
+    this.#failUntil(now - GRACE_MS, "timeout", "no answer before the deadline");
+  }
+
+  /** Fail the requests whose deadline is `latest` or earlier. */
+  #failUntil(latest: number, code: FailureCode, message: string): void {
+    for (const number of this.#open.keys()) {
+      const ticket = this.#open.get(number);
+      if (ticket === undefined || ticket.deadline > latest) continue;
+      this.answer(number, { ok: false, code, message, definite: !ticket.isWrite });
+    }
+  }
+}
+
+/** Cancels the pending requests to a member when the connection to it breaks, because their answers may never come. */
+export class Questions {
+  readonly #cancels = new Map<NodeId, AbortController>();
+
+  /** Returns the signal that cancels a request to this member. */
+  signalOf(node: NodeId): AbortSignal {
+    const cancel = this.#cancels.get(node) ?? new AbortController();
+    this.#cancels.set(node, cancel);
+    return cancel.signal;
+  }
+
+  onPeerLost(node: NodeId): void {
+    this.#cancels.get(node)?.abort();
+    this.#cancels.delete(node);
+  }
+}

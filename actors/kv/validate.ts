@@ -1,0 +1,46 @@
+/** Validates arguments of requests, in the client and again in the node. Each function returns null, or the failure. */
+
+import type { Failure } from "../dynamo/quorum/failure.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { isContentType } from "../dynamo/object/object.ts";
+import { readStoredKey } from "../dynamo/object/stored_key.ts";
+import { definitely } from "../messages/coordinator_protocol.ts";
+
+/**
+ * Check the format and size of a key in its internal encoding, which `actors/dynamo/object/stored_key.ts` describes.
+ */
+export function validateKey(stored: Uint8Array): Failure | null {
+  const read = readStoredKey(stored);
+  if (read === null) return definitely("bad-request", "the key of an item is not valid");
+  const { key, item } = read;
+  if (key.length === 0) return definitely("bad-request", "the key is empty; it needs at least 1 byte");
+  return validateSize("key", key, LIMITS.keyBytes) ??
+    (item === undefined ? null : validateSize("name of the item", item.name, LIMITS.keyBytes));
+}
+
+/** Check the size of a value. Null is valid: it stands for a delete. */
+export function validateValue(value: Uint8Array | null): Failure | null {
+  return value && validateSize("value", value, LIMITS.valueBytes);
+}
+
+function validateSize(name: string, { length }: Uint8Array, limitBytes: number): Failure | null {
+  if (length <= limitBytes) return null;
+  return definitely("too-large", `the ${name} has ${length} bytes, the limit is ${limitBytes}`);
+}
+
+/** Check that the option `name` is an integer from 1 to `most`, or is absent. */
+export function validateCount(name: string, count: number | undefined, most: number): Failure | null {
+  if (count === undefined || Number.isInteger(count) && count >= 1 && count <= most) return null;
+  return definitely("bad-request", `${name} = ${count}: expected a whole number from 1 to ${most}`);
+}
+
+export function validateContentType(contentType: string | undefined): Failure | null {
+  if (contentType === undefined || isContentType(contentType)) return null;
+  return definitely("bad-request", "a content type has 1 to 255 printable characters of ASCII");
+}
+
+/** Check that a timeout is positive. A timeout above the maximum is no error: it is lowered to the maximum later. */
+export function validateTimeout(timeoutMs: number | undefined): Failure | null {
+  if (timeoutMs === undefined || timeoutMs > 0) return null;
+  return definitely("bad-request", `timeoutMs = ${timeoutMs}: expected more than 0`);
+}

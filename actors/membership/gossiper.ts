@@ -1,0 +1,182 @@
+/**
+ * The gossiper exchanges rumours with other members, and tells the other actors of this node which members are alive.
+ * It also makes sure that members with an older ring get the newer one. The decisions are in
+ * `actors/dynamo/gossip/membership.ts`.
+ */
+
+import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
+import type { Handlers } from "../runtime/messages.ts";
+import type { CoordinatorProtocol } from "../messages/coordinator_protocol.ts";
+import type { HandoffProtocol } from "../messages/handoff_protocol.ts";
+import type { ProcessStart } from "../dynamo/gossip/facts.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import type { Collection } from "../dynamo/recovery/gc_rounds.ts";
+import type { RingManagerProtocol } from "../messages/ring_protocol.ts";
+import type { Ring } from "../dynamo/ring/ring.ts";
+import { ringDigest } from "../dynamo/ring/ring_codec.ts";
+import type { Addresses } from "../dynamo/gossip/addresses.ts";
+import type { ClusterClock } from "../dynamo/gossip/cluster_clock.ts";
+import { type LivenessChange, Membership, untilNextRoundMs } from "../dynamo/gossip/membership.ts";
+import { decodeGossip, encodeGossip } from "../dynamo/gossip/gossip_codec.ts";
+import type { GossiperProtocol } from "../messages/gossiper_protocol.ts";
+import { type Gossip, isBehind } from "../dynamo/gossip/rumour.ts";
+import type { TrustKeeper } from "../dynamo/recovery/trust.ts";
+
+/** When the ring changes, this node gossips at once to at most this many new members. The others get gossip later. */
+const MOST_GREETED = 64;
+
+/** Logged if two nodes have different rings with the same epoch. The simulator treats this message as a failure. */
+export const TWO_RINGS = "two rings have the same epoch";
+
+/** Decisions that a test can replace to plant a bug. */
+export const GOSSIPER_CORE = {
+  membership: (...known: ConstructorParameters<typeof Membership>): Membership => new Membership(...known),
+  isBehind,
+};
+
+export type GossiperCore = typeof GOSSIPER_CORE;
+
+export interface GossiperOptions extends ProcessStart {
+  readonly node: NodeId;
+  /** How many members get a message in each gossip round, and the milliseconds between two rounds. */
+  readonly heartbeat: { readonly fanout: number; readonly intervalMs: number };
+  readonly onStart: (node: NodeId, start: ProcessStart) => void;
+  /**
+   * Called when gossip reports another process with this node's id and the same or a higher start number (a counter of
+   * process starts). The disk was probably restored from an older copy. The node must then raise its start number, and
+   * send the gossiper the message `outlive`.
+   */
+  readonly onForgotten: (start: ProcessStart) => void;
+  readonly addresses: Addresses;
+  readonly collection: Collection;
+  readonly trust: TrustKeeper;
+  readonly clocks: ClusterClock;
+  /** Milliseconds since anything was received from a member. Infinite if the member is not connected. */
+  readonly silentMs: (node: NodeId) => number;
+  /** Called when another process uses the id of this node, so that this process must stop. */
+  readonly onDuplicate: () => void;
+  readonly core: GossiperCore;
+}
+
+export function gossiper(options: GossiperOptions): ActorSpec<GossiperProtocol> {
+  // Keep this state across restarts of the actor: other members would ignore a heartbeat counter that went back to 0.
+  let membership: Membership | null = null;
+  return {
+    name: "gossiper",
+    async start(context) {
+      const manager = context.ref<RingManagerProtocol>("ring_manager");
+      const { ring } = await manager.ask("current", {}, { timeoutMs: 10_000 });
+      const { clock, random } = context.environment;
+      const { node: self, startNumber, bootId: boot, heartbeat } = options;
+      const own = { self, startNumber, boot, random, ...heartbeat };
+      membership ??= options.core.membership(own, ringDigest(ring), clock.now());
+      return new Gossiper(options, context, membership, ring).handlers();
+    },
+  };
+}
+
+class Gossiper {
+  constructor(
+    readonly options: GossiperOptions,
+    readonly context: ActorContext<GossiperProtocol>,
+    readonly membership: Membership,
+    public ring: Ring,
+  ) {
+    this.#onRing(ring);
+    context.after(0, "round", {});
+  }
+
+  handlers(): Handlers<GossiperProtocol> {
+    return {
+      gossip: (body, from) => {
+        if (from !== undefined) this.#onGossip(from.node, body);
+      },
+      round: () => this.#onRound(),
+      accepted: ({ member }) => this.#onAccepted(member),
+      ring: ({ ring }) => this.#onRing(ring),
+      outlive: ({ startNumber }) => this.membership.outlive(startNumber),
+      describe: () => this.membership.describe(this.#now()),
+    };
+  }
+
+  #now(): number {
+    return this.context.environment.clock.now();
+  }
+
+  #onRing(ring: Ring): void {
+    const ids = ring.members.map(({ id }) => id);
+    this.ring = ring;
+    this.options.clocks.setMembers(ids);
+    const newcomers = this.membership.setRing(ringDigest(ring), ids, this.#now());
+    // Gossip to new members at once: they need this node's wall-clock time to decide when values expire.
+    if (this.membership.isFenced) return;
+    for (const id of newcomers.slice(0, MOST_GREETED)) this.#send(id, this.membership.greet(id));
+  }
+
+  /**
+   * Asks a member for gossip as soon as it has accepted this node's handshake. A starting node serves no data until
+   * gossip has shown whether its data directory was restored from an older copy.
+   */
+  #onAccepted(member: NodeId): void {
+    if (this.options.trust.now.isConfirmed || this.membership.isFenced) return;
+    this.#send(member, this.membership.greet(member));
+  }
+
+  #onRound(): void {
+    const { intervalMs } = this.options.heartbeat;
+    this.context.after(untilNextRoundMs(intervalMs, this.context.environment.random), "round", {});
+    const { sends, changes } = this.membership.tick(this.#now(), this.options.silentMs);
+    for (const { to, gossip } of sends) this.#send(to, gossip);
+    this.#publish(changes);
+  }
+
+  #onGossip(
+    from: NodeId,
+    { message, wallMs, collection, addresses = [] }: GossiperProtocol["gossip"][0],
+  ): void {
+    const { onStart, onForgotten, onDuplicate } = this.options;
+    this.options.clocks.hear(from, wallMs, this.#now());
+    this.options.collection.hear(from, collection);
+    void this.options.trust.note({ kind: "comparedRounds" });
+    for (const announcement of addresses) this.options.addresses.onHeard(announcement);
+    const gossip = decodeGossip(message);
+    if (gossip === null) return;
+    const { answer, changes } = this.membership.onGossip(from, gossip, this.#now());
+    if (answer !== null) this.#send(from, answer);
+    this.#publish(changes);
+    this.#compareRings(from, gossip);
+    for (const { node, startNumber, boot: bootId } of gossip.rumours) onStart(node, { startNumber, bootId });
+    const { isFenced, laterStart } = this.membership;
+    if (isFenced) onDuplicate();
+    else if (laterStart !== null) onForgotten(laterStart);
+  }
+
+  /** Sends this node's ring to the sender of a gossip message if the sender has an older ring. */
+  #compareRings(node: NodeId, { digest }: Gossip): void {
+    const own = ringDigest(this.ring);
+    if (this.options.core.isBehind(digest, own)) {
+      this.context.ref<RingManagerProtocol>("ring_manager").tell("sendRing", { node });
+    } else if (digest.epoch === own.epoch && digest.checksum !== own.checksum) {
+      this.context.log.error(TWO_RINGS, { peer: node, epoch: own.epoch });
+    }
+  }
+
+  #send(to: NodeId, gossip: Gossip): void {
+    this.context.ref<GossiperProtocol>({ node: to, actor: "gossiper" }).tell("gossip", {
+      message: encodeGossip(gossip),
+      wallMs: Math.trunc(this.context.environment.clock.wall()),
+      collection: this.options.collection.report(),
+      addresses: this.options.addresses.toTell(),
+    });
+  }
+
+  #publish(changes: readonly LivenessChange[]): void {
+    for (const { node, liveness } of changes) {
+      this.context.log.info(`a member is ${liveness}`, { peer: node });
+      const coordinator = this.context.ref<CoordinatorProtocol>("coordinator");
+      coordinator.tell("liveness", { node, liveness });
+      if (liveness === "down") coordinator.tell("peerLost", { node });
+      if (liveness === "alive") this.context.ref<HandoffProtocol>("handoff").tell("round", {});
+    }
+  }
+}

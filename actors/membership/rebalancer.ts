@@ -1,0 +1,116 @@
+/**
+ * The mover proposes the steps of a membership change, one after the other, until the change is complete.
+ *
+ * Each step is a new ring, on which the members vote. The next step follows from the current ring and from the reports
+ * of the members (`actors/dynamo/ring/moves.ts`), so any member can propose it. The first member in the ring that is
+ * believed to be alive does so. If two members both believe that they are the first, they propose the same ring, or one
+ * of them loses the vote. `actors/repair/refiller.ts` copies the data.
+ */
+
+import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
+import { periodic } from "../runtime/periodic.ts";
+import type { GossiperProtocol } from "../messages/gossiper_protocol.ts";
+import type { HintStoreProtocol } from "../messages/handoff_protocol.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import type { Ballot } from "../dynamo/ring/paxos.ts";
+import { isGone, type MoveReport, MOVES_CORE, nextRing } from "../dynamo/ring/moves.ts";
+import type { Ring } from "../dynamo/ring/ring.ts";
+import { propose } from "./vote.ts";
+import { storeOf } from "../messages/directory.ts";
+
+export type MoverProtocol = {
+  /** Propose the next step of a membership change. Sent by the mover's own timer. */
+  drive: [Record<never, never>, void];
+};
+
+/** Logged after each vote on a step of a membership change. The simulator reads this message to follow the change. */
+export const VOTED = "voted on a membership change";
+
+/** Decisions that a test can replace to plant a bug. */
+export const MOVER_CORE = { ...MOVES_CORE, driverOf };
+
+function driverOf(ring: Ring, alive: readonly NodeId[]): NodeId | undefined {
+  return ring.members.map(({ id }) => id).find((id) => alive.includes(id) && !isGone(ring, id));
+}
+
+export interface MoverOptions {
+  readonly node: NodeId;
+  readonly ring: () => Ring;
+  readonly core: typeof MOVER_CORE;
+}
+
+/** The average pause between two steps of a membership change. While there is no change, the pause is `IDLE_MS`. */
+const DRIVE_MS = 500;
+const IDLE_MS = 1_000;
+const ASK = { timeoutMs: 2_000 };
+
+export function mover(options: MoverOptions): ActorSpec<MoverProtocol> {
+  return {
+    name: "mover",
+    start(context) {
+      const votes = { outbid: null };
+      let isMoving = false;
+      const work = async () => {
+        isMoving = await drive(context, options, votes);
+      };
+      // Randomise the pause, so that two members that propose ring changes at the same time do not keep colliding.
+      const pauseMs = () => isMoving ? DRIVE_MS * (0.5 + context.environment.random.next()) : IDLE_MS;
+      return { drive: periodic(context, "drive", work, pauseMs, 0) };
+    },
+  };
+}
+
+type Context = ActorContext<MoverProtocol>;
+
+/**
+ * Proposes the next step of a membership change, if this node is the first live member in the ring. Returns whether a
+ * change is under way. `votes.outbid` holds the ballot that beat this node's last proposal, or null.
+ */
+async function drive(
+  context: Context,
+  { node, ring: ringOf, core }: MoverOptions,
+  votes: { outbid: Ballot | null },
+): Promise<boolean> {
+  const ring = ringOf();
+  if (ring.change === null) return false;
+  const news = await context.ref<GossiperProtocol>("gossiper").ask("describe", {}, ASK).catch(() => []);
+  const alive = news.filter(({ liveness }) => liveness === "alive").map((member) => member.node);
+  if (core.driverOf(ring, alive) !== node) return true;
+  const next = nextRing(ring, await reportsOf(context, ring), core);
+  if (next === null) return true;
+  const outcome = await propose(context, { ring, next, fence: false }, votes.outbid);
+  votes.outbid = outcome.kind === "outbid" ? outcome.promised : null;
+  const left = next.change?.motions.length ?? 0;
+  context.log.info(VOTED, { epoch: next.epoch, outcome: outcome.kind, left });
+  return true;
+}
+
+/**
+ * Whether a leaving node has handed over all its data and hints, and already uses ring version `since` or a later one.
+ * If `node` is null, checks this node.
+ */
+export async function holdsNothing(
+  refs: Pick<Context, "ref">,
+  node: NodeId | null,
+  since: number,
+): Promise<boolean> {
+  const hintStore = refs.ref<HintStoreProtocol>(node === null ? "hint_store" : { node, actor: "hint_store" });
+  const weights = await storeOf(refs, node).ask("weigh", {}, ASK).catch(() => null);
+  const hints = await hintStore.ask("left", {}, ASK).catch(() => null);
+  return weights?.partitions.length === 0 && hints?.count === 0 && hints.epoch >= since;
+}
+
+async function reportsOf(context: Context, ring: Ring): Promise<Map<NodeId, MoveReport>> {
+  const reports = new Map<NodeId, MoveReport>();
+  const { since, leaving, motions } = ring.change!;
+  await Promise.all(
+    ring.members.filter(({ id }) => !isGone(ring, id)).map(async ({ id }) => {
+      const progress = await storeOf(context, id).ask("progress", {}, ASK).catch(() => null);
+      if (progress === null) return;
+      const report = { ...progress, ready: new Set(progress.ready) };
+      const isLast = id === leaving && motions.length === 0;
+      reports.set(id, isLast ? { ...report, isEmptied: await holdsNothing(context, id, since) } : report);
+    }),
+  );
+  return reports;
+}

@@ -1,0 +1,235 @@
+/**
+ * The ring manager keeps this node's ring on disk, and also its Paxos vote on the next ring
+ * (`actors/dynamo/ring/paxos.ts`). It tells the other actors of this node when the ring changes.
+ * `actors/admin/admit.ts` proposes new rings.
+ */
+
+import { EngineError } from "../../storage/engine/engine.ts";
+import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
+import { periodic } from "../runtime/periodic.ts";
+import type { Handlers } from "../runtime/messages.ts";
+import type { ReplicaStoreProtocol } from "../messages/store_protocol.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import {
+  type Acceptor,
+  acceptorOf,
+  type AcceptReply,
+  type AcceptRequest,
+  learnRing,
+  onAccept,
+  onPrepare,
+  type PrepareReply,
+  type PrepareRequest,
+} from "../dynamo/ring/paxos.ts";
+import { encodeAcceptor } from "../dynamo/ring/paxos_codec.ts";
+import type { CurrentRing, RingManagerProtocol } from "../messages/ring_protocol.ts";
+import type { Refusal } from "../dynamo/ring/refusal.ts";
+import { isLeaving } from "../dynamo/ring/moves.ts";
+import type { Ring } from "../dynamo/ring/ring.ts";
+import { decodeRing, encodeRing, ringDigest } from "../dynamo/ring/ring_codec.ts";
+import type { TrustKeeper } from "../dynamo/recovery/trust.ts";
+
+/** Functions that a test can replace to plant a bug. */
+export const RING_MANAGER_CORE = { learnRing, onAccept, onPrepare };
+
+export interface RingManagerOptions {
+  readonly node: NodeId;
+  load(): Acceptor;
+  /** Says whether this member may vote on the next ring. It may not if its disk could have lost an earlier vote. */
+  readonly trust: TrustKeeper;
+  /** Saves the ring and this node's vote on the next ring. Resolves when both are durable. */
+  save(vote: Uint8Array): Promise<void>;
+  /** Called when the ring or this node's vote on the next ring has changed, before other local actors are told. */
+  readonly onCurrent: (current: CurrentRing) => void;
+  readonly onRemoved: (wasLeaving: boolean) => void;
+  readonly core: typeof RING_MANAGER_CORE;
+}
+
+/** If a proposed ring change blocks client writes for this long, the node asks whether the change was committed. */
+const FENCE_LEASE_MS = 10_000;
+const TICK_MS = 1_000;
+
+const noVote = (message: string) => ({ kind: "refused", message }) as const;
+const ABSTAINS = noVote("its journal was damaged or is an older copy, and may have lost an earlier vote");
+const FORGETFUL = noVote("it cannot save a vote on its disk now");
+const UNFENCED = noVote("its store does not say whether it holds data");
+
+export function ringManager(options: RingManagerOptions): ActorSpec<RingManagerProtocol> {
+  return { name: "ring_manager", start: (context) => new RingManager(options, context).handlers() };
+}
+
+const UNABLE: Refusal = { ok: false, code: "unavailable", message: "this node cannot save a new ring now" };
+
+type Subscriber = { ring: [{ ring: Ring }, void] };
+const SUBSCRIBERS = ["peers", "replica_store", "gossiper", "coordinator"] as const;
+
+type Inquirer = { inquire: [Record<never, never>, void] };
+
+class RingManager {
+  #vote: Acceptor;
+  /** When a proposed ring change began to block client writes, or when this node last asked if it was committed. */
+  #fencedAt: number;
+  /**
+   * Whether this node failed to save the ring of a cluster that it was joining. If the ring reached the disk anyway, a
+   * restart completes the join. Only an empty node may join, so the node refuses client writes until it has saved its
+   * old ring again.
+   */
+  #isInDoubt = false;
+
+  constructor(readonly options: RingManagerOptions, readonly context: ActorContext<RingManagerProtocol>) {
+    this.#vote = options.load();
+    this.#fencedAt = context.environment.clock.now();
+    options.onCurrent(this.#current());
+    // This actor may be restarting after a crash. So tell the replica store again whether to block client writes, and
+    // send the current ring to the other actors again.
+    this.#setFence();
+    this.#tellSubscribers();
+  }
+
+  handlers(): Handlers<RingManagerProtocol> {
+    return {
+      current: () => this.#current(),
+      sendRing: ({ node }) => {
+        const ring = encodeRing(this.#vote.ring);
+        this.context.ref<RingManagerProtocol>({ node, actor: "ring_manager" }).tell("learn", { ring });
+      },
+      learn: (body) => this.#onLearn(body.ring),
+      prepare: (request) => this.#onPrepare(request),
+      accept: (request) => this.#onAccept(request),
+      voter: () => ({ ...ringDigest(this.#vote.ring), votes: this.options.trust.now.mayVote }),
+      restoreVote: (digest) => this.#onRestoreVote(digest),
+      install: (body) => this.#onInstall(body.ring),
+      refence: () => this.#setFence(),
+      tick: periodic(this.context, "tick", () => this.#onTick(), () => TICK_MS),
+    };
+  }
+
+  #current(): CurrentRing {
+    return { ring: this.#vote.ring, isFenced: this.#vote.fenced !== null };
+  }
+
+  async #onLearn(bytes: Uint8Array): Promise<void> {
+    const decoded = decodeRing(bytes);
+    if (!decoded.ok) return this.context.log.warn("a ring from a peer is ignored", { why: decoded.message });
+    await this.#remember(this.options.core.learnRing(this.#vote, decoded.ring));
+  }
+
+  async #onPrepare(request: PrepareRequest): Promise<PrepareReply> {
+    if (!this.options.trust.now.mayVote) return ABSTAINS;
+    const holdsData = request.fence ? await this.#raiseFence() : false;
+    if (holdsData === null) return UNFENCED;
+    const { core, node } = this.options;
+    const { acceptor, reply } = core.onPrepare(this.#vote, node, request, holdsData);
+    const isRemembered = await this.#remember(acceptor);
+    this.#setFence();
+    return isRemembered ? reply : FORGETFUL;
+  }
+
+  async #onAccept(request: AcceptRequest): Promise<AcceptReply> {
+    if (!this.options.trust.now.mayVote) return ABSTAINS;
+    const { acceptor, reply } = this.options.core.onAccept(this.#vote, this.options.node, request);
+    return await this.#remember(acceptor) ? reply : FORGETFUL;
+  }
+
+  async #onRestoreVote(digest: { epoch: number; checksum: number }): Promise<{ ok: boolean }> {
+    const own = ringDigest(this.#vote.ring);
+    if (digest.epoch !== own.epoch || digest.checksum !== own.checksum) return { ok: false };
+    try {
+      await this.options.trust.note({ kind: "voteRestored" });
+    } catch (error) {
+      if (!(error instanceof EngineError)) throw error;
+      return { ok: false };
+    }
+    this.context.log.warn("this node votes again, because an operator has restored its vote");
+    return { ok: this.options.trust.now.mayVote };
+  }
+
+  async #onInstall(bytes: Uint8Array): Promise<{ ok: true } | Refusal> {
+    const decoded = decodeRing(bytes);
+    if (!decoded.ok) return { ok: false, code: "bad-ring", message: decoded.message };
+    const { ring } = decoded;
+    const own = this.#vote.ring;
+    if (!ring.members.some(({ id }) => id === this.options.node)) {
+      return { ok: false, code: "bad-ring", message: "this node is not a member in the new ring" };
+    }
+    if (ring.clusterId === own.clusterId) {
+      return await this.#remember(this.options.core.learnRing(this.#vote, ring)) ? { ok: true } : UNABLE;
+    }
+    if (own.members.length > 1) {
+      const message = `this node is one of ${own.members.length} members of ${own.cluster} already`;
+      return { ok: false, code: "already-joined", message };
+    }
+    const holdsData = await this.#raiseFence();
+    const isRemembered = holdsData === false && await this.#remember(acceptorOf(ring));
+    this.#isInDoubt = holdsData === false && !isRemembered;
+    this.#setFence();
+    if (isRemembered) return { ok: true };
+    if (holdsData !== true) return UNABLE;
+    return { ok: false, code: "has-data", message: "this node has received writes since it asked to join" };
+  }
+
+  /** Saves a new ring or a vote on the next ring, and uses it once it is durable. Returns false if saving fails. */
+  async #remember(vote: Acceptor): Promise<boolean> {
+    if (vote === this.#vote) return true;
+    const before = this.#vote;
+    if (!await this.#save(vote)) return false;
+    this.#vote = vote;
+    this.options.onCurrent(this.#current());
+    if (before.fenced !== vote.fenced) {
+      this.#fencedAt = this.context.environment.clock.now();
+      this.#setFence();
+    }
+    if (before.ring !== vote.ring) this.#announce(vote.ring, isLeaving(before.ring, this.options.node));
+    return true;
+  }
+
+  async #save(vote: Acceptor): Promise<boolean> {
+    try {
+      await this.options.save(encodeAcceptor(vote));
+    } catch (error) {
+      if (!(error instanceof EngineError)) throw error;
+      this.context.log.error("the ring, or a vote on it, cannot be saved", { why: error.message });
+      return false;
+    }
+    return true;
+  }
+
+  #announce(ring: Ring, wasLeaving: boolean): void {
+    const { cluster, epoch, members } = ring;
+    this.context.log.info("the ring changed", { cluster, epoch, members: members.length });
+    this.#tellSubscribers();
+    if (ring.removed.includes(this.options.node)) this.options.onRemoved(wasLeaving);
+  }
+
+  #tellSubscribers(): void {
+    const { ring } = this.#vote;
+    for (const actor of SUBSCRIBERS) this.context.announce<Subscriber, "ring">(actor, "ring", { ring });
+  }
+
+  /** Asks the replica store to block client writes if it is empty. Returns whether it has data; null if no reply. */
+  async #raiseFence(): Promise<boolean | null> {
+    const store = this.context.ref<ReplicaStoreProtocol>("replica_store");
+    const asked = store.ask("fence", { raised: true, ifEmpty: true }, { timeoutMs: 2_000 });
+    const reply = await asked.catch(() => null);
+    return reply === null ? null : reply.holdsData;
+  }
+
+  /** Tells the replica store whether to refuse client writes because a ring change is still undecided. */
+  #setFence(): void {
+    const raised = this.#vote.fenced !== null || this.#isInDoubt;
+    const fence = { raised, ifEmpty: false };
+    this.context.announce<ReplicaStoreProtocol, "fence">("replica_store", "fence", fence);
+  }
+
+  async #onTick(): Promise<void> {
+    if (this.#isInDoubt && await this.#save(this.#vote)) {
+      this.#isInDoubt = false;
+      this.#setFence();
+    }
+    const now = this.context.environment.clock.now();
+    if (this.#vote.fenced === null || now - this.#fencedAt < FENCE_LEASE_MS) return;
+    this.#fencedAt = now;
+    this.context.log.warn("a vote has blocked writes for too long; asking for its outcome");
+    this.context.ref<Inquirer>("operator").tell("inquire", {});
+  }
+}

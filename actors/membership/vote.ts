@@ -1,0 +1,97 @@
+/**
+ * Sends the messages of one ballot and collects the replies. `actors/dynamo/ring/proposal.ts` decides what the replies
+ * mean.
+ */
+
+import type { NodeId } from "../dynamo/object/ids.ts";
+import type { ActorContext } from "../runtime/actor.ts";
+import type { AskKind, Body, Protocol, Ref, Reply } from "../runtime/messages.ts";
+import { type Ballot, ballotAbove } from "../dynamo/ring/paxos.ts";
+import { Proposal, type ProposalInput, type ProposalOutcome, type Step } from "../dynamo/ring/proposal.ts";
+import type { RingManagerProtocol } from "../messages/ring_protocol.ts";
+import type { Ring } from "../dynamo/ring/ring.ts";
+import { encodeRing } from "../dynamo/ring/ring_codec.ts";
+
+export type VoteContext = Pick<ActorContext<Protocol>, "ref" | "environment">;
+
+/** The timeout for each of the two Paxos phases of a vote on the next ring. */
+export const PHASE_MS = 3_000;
+
+/** The first delay before a member that has not replied is asked again. The delay doubles each time. */
+const RETRY_MS = 50;
+/** In each Paxos phase, the proposer stops retrying an unreachable member after this time. */
+const REACH_MS = 1_000;
+
+/** Runs one Paxos ballot on a proposed next ring. The new ballot is higher than `above`, the highest one seen. */
+export function propose(
+  context: VoteContext,
+  input: Omit<ProposalInput, "ballot">,
+  above: Ballot | null,
+): Promise<ProposalOutcome> {
+  const proposal = new Proposal({ ...input, ballot: ballotAbove(context.environment.random, above) });
+  const { promise, resolve } = Promise.withResolvers<ProposalOutcome>();
+  const managers = input.ring.members.map(({ id }) => ({
+    id,
+    manager: context.ref<RingManagerProtocol>({ node: id, actor: "ring_manager" }),
+  }));
+  const askAll = <K extends "prepare" | "accept">(
+    kind: K,
+    request: Body<RingManagerProtocol, K>,
+    onReply: (from: NodeId, reply: Reply<RingManagerProtocol, K>) => Step,
+  ) =>
+    Promise.all(
+      managers.map(({ id, manager }) =>
+        askMember(context, manager, kind, request).then((reply) => reply && take(onReply(id, reply)))
+      ),
+    );
+  const take = (step: Step): void => {
+    if (step.kind === "done") {
+      if (step.learn !== null) spread(context, input.ring, step.learn);
+      resolve(step.outcome);
+    } else if (step.kind === "accept") {
+      askAll("accept", step.request, (...reply) => proposal.onAcceptReply(...reply))
+        .then(() => take(proposal.giveUp()));
+    }
+  };
+  // If every member has replied or timed out and phase 2 has still not begun, give up this ballot.
+  askAll("prepare", proposal.request, (...reply) => proposal.onPrepareReply(...reply))
+    .then(() => proposal.isAccepting || take(proposal.giveUp()));
+  return promise;
+}
+
+/** Repeats a request until the member replies, because messages may be lost. Null if no reply comes in time. */
+function askMember<K extends AskKind<RingManagerProtocol>>(
+  { environment: { clock } }: VoteContext,
+  manager: Ref<RingManagerProtocol>,
+  kind: K,
+  request: Body<RingManagerProtocol, K>,
+): Promise<Reply<RingManagerProtocol, K> | null> {
+  const { promise, resolve } = Promise.withResolvers<Reply<RingManagerProtocol, K> | null>();
+  const begunMs = clock.now();
+  let isOver = false;
+  let awaited = 0;
+  const end = (reply: Reply<RingManagerProtocol, K> | null) => {
+    isOver = true;
+    resolve(reply);
+  };
+  const ask = (waitMs: number) => {
+    if (isOver) return;
+    const elapsedMs = clock.now() - begunMs;
+    if (elapsedMs >= PHASE_MS || elapsedMs >= REACH_MS && awaited === 0) return end(null);
+    awaited++;
+    manager.ask(kind, request, { timeoutMs: PHASE_MS - elapsedMs }).then(end, () => void awaited--);
+    clock.after(waitMs, () => ask(2 * waitMs));
+  };
+  ask(RETRY_MS);
+  return promise;
+}
+
+/** Sends a chosen ring to this node first, then to the members in the ring, and last to former members. */
+function spread(context: VoteContext, before: Ring, ring: Ring): void {
+  const bytes = encodeRing(ring);
+  context.ref<RingManagerProtocol>("ring_manager").tell("learn", { ring: bytes });
+  const ids = new Set([...ring.members, ...before.members].map(({ id }) => id));
+  for (const id of ids) {
+    context.ref<RingManagerProtocol>({ node: id, actor: "ring_manager" }).tell("learn", { ring: bytes });
+  }
+}

@@ -1,0 +1,57 @@
+import { decodeUsers, type Role, type User } from "./users.ts";
+import {
+  bytes,
+  flag,
+  integer,
+  nullable,
+  type ProtocolOf,
+  record,
+  type Shape,
+} from "../../storage/util/shape.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+
+/** Adds or removes a user, or sets a new password. */
+export type UserChange = {
+  readonly name: string;
+  /** The rights of a new user. Null if the change is for an existing user. */
+  readonly rights: { readonly role: Role; readonly prefixes: readonly string[] } | null;
+  /** The new password: at least 24 random characters. Null removes the user. */
+  readonly password: string | null;
+};
+
+/** The result of changing a user. After a failure, `definite` is true if it is certain that nothing was changed. */
+export type UserOutcome =
+  | { readonly ok: true }
+  | { readonly ok: false; readonly code: string; readonly message: string; readonly definite: boolean };
+
+/** The cluster's users, as this node knows them. */
+export type AccessStatus = {
+  readonly users: readonly Pick<User, "name" | "role" | "prefixes">[];
+  /** The time since a majority of the members last confirmed that they have the same users. Null if they never did. */
+  readonly ageMs: number | null;
+  /** The certificate of the authority that signs the nodes' certificates, as PEM text. Null if there is none. */
+  readonly authority: string | null;
+};
+
+/** A table of users, as `encodeUsers` encodes it. */
+const users: Shape<Uint8Array> = (value, path) => {
+  const table = bytes(LIMITS.frameBytes)(value, path);
+  decodeUsers(table);
+  return table;
+};
+
+export const ACCESS_MESSAGES = {
+  /** Return this member's table of users; null if the table's checksum equals `digest`, the sender's checksum. */
+  read: {
+    body: record({ digest: nullable(integer(0, 0xffff_ffff)) }),
+    reply: record({ users: nullable(users) }),
+  },
+  /** Merge newer user records into this member's table of users. The reply says whether the result is durable. */
+  write: { body: record({ users }), reply: record({ isSaved: flag }) },
+};
+
+export type AccessProtocol = ProtocolOf<typeof ACCESS_MESSAGES> & {
+  change: [UserChange, UserOutcome];
+  /** Compare the table of users with those of other members. Sent by the actor's own timer. */
+  compare: [Record<never, never>, void];
+};

@@ -1,0 +1,66 @@
+/** Makes the answer of `denamo explain` from the answers of the replicas. */
+
+import type { Liveness } from "../dynamo/gossip/rumour.ts";
+import type { StoredObject } from "../dynamo/object/object.ts";
+import { decodeObject, ObjectFormatError } from "../dynamo/object/codec.ts";
+import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
+import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
+
+/** The answer of `denamo explain`: a key's partition, its replicas in preference order, and the data on each. */
+export type Explanation = {
+  readonly partition: number;
+  readonly epoch: number;
+  readonly replicas: readonly ReplicaExplanation[];
+};
+
+/** One replica in an {@link Explanation}. */
+export type ReplicaExplanation = {
+  readonly node: NodeId;
+  readonly address: string;
+  readonly liveness: Liveness;
+  /** The outcome of reading the key at this replica. `silent` means that the replica did not answer in time. */
+  readonly answer:
+    | "found"
+    | "missing"
+    | "not-whole"
+    | "unreadable"
+    | "wrong-epoch"
+    | "unavailable"
+    | "silent";
+  /** The version vector of the replica's copy, as `actor:counter` pairs with the first 8 digits of each actor id. */
+  readonly version: readonly string[];
+  readonly siblings: readonly {
+    readonly dot: string;
+    readonly sizeBytes: number;
+    readonly tombstone: boolean;
+  }[];
+};
+
+export function explainAnswer(
+  answer: ReadAnswer | null,
+): Pick<ReplicaExplanation, "answer" | "version" | "siblings"> {
+  if (answer === null) return { answer: "silent", version: [], siblings: [] };
+  if (!answer.ok && answer.code !== "not-whole") {
+    const said = answer.code === "overloaded" ? "unavailable" : answer.code;
+    return { answer: said, version: [], siblings: [] };
+  }
+  const word = answer.ok ? (answer.object === null ? "missing" : "found") : "not-whole";
+  if (answer.object === null) return { answer: word, version: [], siblings: [] };
+  const object = decoded(answer.object);
+  if (object === null) return { answer: "unreadable", version: [], siblings: [] };
+  const { clock, siblings } = object;
+  const short = (dot: { actor: string; counter: number }) => `${dot.actor.slice(0, 8)}:${dot.counter}`;
+  const shown = siblings.map(({ dot, value, tombstone }) => (
+    { dot: short(dot), sizeBytes: value.length, tombstone }
+  ));
+  return { answer: word, version: clock.map(short), siblings: shown };
+}
+
+function decoded(bytes: EncodedObject): StoredObject | null {
+  try {
+    return decodeObject(bytes);
+  } catch (error) {
+    if (error instanceof ObjectFormatError) return null;
+    throw error;
+  }
+}

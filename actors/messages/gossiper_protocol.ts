@@ -1,0 +1,31 @@
+import type { NodeId } from "../dynamo/object/ids.ts";
+import type { Ring } from "../dynamo/ring/ring.ts";
+import { announcement, MOST_ANNOUNCED } from "../dynamo/gossip/addresses.ts";
+import { GOSSIP_BYTES } from "../dynamo/gossip/gossip_codec.ts";
+import type { MemberView } from "../dynamo/gossip/membership.ts";
+import { bytes, flag, integer, list, optional, type ProtocolOf, record } from "../../storage/util/shape.ts";
+
+export const GOSSIPER_MESSAGES = {
+  gossip: {
+    body: record({
+      /** The gossip about the members, encoded by `actors/dynamo/gossip/gossip_codec.ts`. */
+      message: bytes(GOSSIP_BYTES),
+      /** The time on the sender's clock. */
+      wallMs: integer(0),
+      /** The sender's progress in the garbage collection of tombstones, which runs in numbered rounds. */
+      collection: record({ announced: integer(0), closed: integer(0), sealed: integer(0), isSure: flag }),
+      addresses: optional(list(announcement, MOST_ANNOUNCED)),
+    }),
+  },
+};
+
+export type GossiperProtocol = ProtocolOf<typeof GOSSIPER_MESSAGES> & {
+  /** Send gossip to some members. Sent by the gossiper's own timer. */
+  round: [Record<never, never>, void];
+  /** A member has accepted this node's connection. Never sent to a peer. */
+  accepted: [{ member: NodeId }, void];
+  ring: [{ ring: Ring }, void];
+  /** Tells the gossiper that this node has raised its start number. Never sent to a peer. */
+  outlive: [{ startNumber: number }, void];
+  describe: [Record<never, never>, readonly MemberView[]];
+};

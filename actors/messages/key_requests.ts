@@ -1,0 +1,54 @@
+/**
+ * A coordinator's requests to the replicas of a key, and their answers. `net/PROTOCOL.md`, "Replicas", explains the
+ * layouts.
+ *
+ * These requests do not use the reply mechanism of the actor runtime. Instead, the store sends its answer to the
+ * coordinator as a separate message (`actors/messages/coordinator_protocol.ts`). The receiver takes the sender's id
+ * from the connection and not from the message, so that no node can pretend to be another one.
+ */
+
+import {
+  hex,
+  inHeader,
+  type LaidOut,
+  option,
+  rest,
+  sized,
+  struct,
+  u16,
+  u64,
+  u8,
+} from "../../storage/util/binary.ts";
+import type { Traced } from "../runtime/tracing.ts";
+import { stamp } from "../dynamo/quorum/answers.ts";
+
+const request = {
+  /** The number by which the coordinator finds its request when the answer arrives. 0 means "do not answer". */
+  ticket: inHeader(({ number }) => number),
+  from: inHeader(({ sender }) => sender),
+  partition: u16,
+  /** The epoch of the ring in which the sender found the owners of the partition. */
+  epoch: u64,
+};
+
+export const replicaRead = struct({
+  ...request,
+  /** When the coordinator stops waiting, on the local monotonic clock. After that time the replica does not answer. */
+  deadline: inHeader(({ deadline }) => deadline),
+  flags: u8,
+  /** Whether the coordinator needs only the versions, so that the replica may leave out the values. */
+  withoutValues: option(1),
+  key: rest,
+});
+export type ReplicaRead = LaidOut<typeof replicaRead> & Traced;
+
+/** An object that the replica must merge into its stored object. */
+export const replicaWrite = struct({ ...request, stamp, key: sized(u16), object: rest });
+export type ReplicaWrite = LaidOut<typeof replicaWrite> & Traced;
+
+/** An object that a hint store must keep for the replica `target`, which is away. */
+export const keep = struct({ ...request, stamp, target: hex(16), key: sized(u16), object: rest });
+export type Keep = LaidOut<typeof keep> & Traced;
+
+/** The fields that all requests to a replica have. */
+export type ReplicaRequest = Omit<ReplicaWrite, "stamp" | "object">;

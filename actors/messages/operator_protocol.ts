@@ -1,0 +1,319 @@
+/** The questions and commands that people and tools send to a node. Replies are plain data, ready for JSON. */
+
+import type { DiskSpace } from "../../storage/env/environment.ts";
+import type { ProcessFigures } from "../../storage/env/real/process.ts";
+import type { Span, TraceExportStatus } from "../runtime/tracing.ts";
+import type { AccessStatus, UserChange, UserOutcome } from "./access_protocol.ts";
+import { CONFLICT_POLICIES, type ConflictPolicy } from "../dynamo/object/conflicts.ts";
+import type { BudgetSettings, BudgetStatus } from "../runtime/budget.ts";
+import type { CopyStatus, PartitionHealth, RepairStatus } from "./repair_protocol.ts";
+import type { CoordinatorStatus } from "./coordinator_protocol.ts";
+import type { Failure } from "../dynamo/quorum/failure.ts";
+import type { Liveness } from "../dynamo/gossip/rumour.ts";
+import type { ReplicaStoreStatus } from "./store_protocol.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import type { RoundsReport } from "../dynamo/recovery/gc_rounds.ts";
+import type { CollectionStatus } from "./collection_core.ts";
+import type { ItemsRequest, Listed, ListedItems, ListRequest } from "./listing_protocol.ts";
+import type { HintStoreStatus } from "./handoff_protocol.ts";
+import type { Move } from "../dynamo/ring/plan.ts";
+import type { Refusal } from "../dynamo/ring/refusal.ts";
+import type { Member, MemberUpdate } from "../dynamo/ring/ring.ts";
+import type { Explanation } from "./explain_answer.ts";
+import { type Overview, summaryShape } from "./overview.ts";
+import type { Verdict } from "./verdict.ts";
+import { hostAndPort } from "../../storage/env/address.ts";
+import {
+  hexId,
+  integer,
+  nullable,
+  oneOf,
+  type ProtocolOf,
+  real,
+  record,
+  type Shaped,
+  text,
+} from "../../storage/util/shape.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+
+/** A member, as this node sees it. */
+export type MemberState = Member & {
+  readonly liveness: Liveness;
+  readonly owns: number;
+  /** The member's incarnation number (SWIM). The member raises it to refute a suspicion that it has failed. */
+  readonly incarnation: number;
+  /** The time since the last news of the member; 0 for this node itself. */
+  readonly silentMs: number;
+};
+
+/** The cluster as this node sees it: the answer to `clusterState`. */
+export type ClusterState = {
+  readonly cluster: string;
+  readonly clusterId: string;
+  readonly ring: { readonly epoch: number; readonly checksum: number };
+  /** The effective N, R and W, lowered if the cluster is too small. `sloppy`: whether sloppy quorums are on. */
+  readonly quorum: { readonly n: number; readonly r: number; readonly w: number; readonly sloppy: boolean };
+  readonly underReplicated: boolean;
+  readonly members: readonly MemberState[];
+};
+
+/** Answer to `ring`. `owners` has the owners of each partition in preference order, as indexes into `members`. */
+export type RingView = {
+  readonly epoch: number;
+  readonly checksum: number;
+  readonly members: readonly Member[];
+  readonly owners: readonly (readonly number[])[];
+};
+
+/** An actor in the node's status report. */
+export type ActorStatus = {
+  readonly name: string;
+  readonly restarts: number;
+  readonly waiting: number;
+  /** Messages that the actor has handled since the node started. */
+  readonly handled: number;
+  /** Messages that were refused because the mailbox was full. */
+  readonly refused: number;
+};
+
+/** A TLS certificate that a node uses. */
+export type CertificateStatus = {
+  /** The setting that names the certificate's file. A file may hold several certificates. */
+  readonly setting: string;
+  /** The subject of the certificate, such as `CN=node1.example`. */
+  readonly subject: string;
+  /** When the certificate expires, in milliseconds since 1970. */
+  readonly expiresMs: number;
+};
+
+/** The node's status report: the answer to `status`. */
+export type NodeStatus = {
+  readonly version: string;
+  readonly node: NodeId;
+  readonly address: string;
+  readonly directory: string;
+  readonly verdict: Verdict;
+  readonly uptimeMs: number;
+  /** How far the node's clock is ahead of most members' clocks; null if their time is unknown. */
+  readonly clockAheadMs: number | null;
+  /** The address of the node's HTTP port, if other machines can reach that port without TLS; otherwise null. */
+  readonly openHttp: string | null;
+  /** The certificates from the node's settings. Those that it derives from the cluster's secret never expire. */
+  readonly certificates: readonly CertificateStatus[];
+  /** The space on the disk of the data directory; null if it is unknown. The reserve counts as used. */
+  readonly space: DiskSpace | null;
+  /**
+   * `serving`, or a code for why the node does not serve normally: `draining`, `misplaced` (it belongs in another
+   * cluster), `joining`, `ring-changing`, `not-whole` (it may lack acknowledged writes), `moving`, `under-replicated`,
+   * `moved: …`, `full: …` or `poisoned: …` (a disk write or sync has failed).
+   */
+  readonly state: string;
+  readonly cluster: string;
+  readonly epoch: number;
+  readonly members: number;
+  readonly alive: number;
+  readonly underReplicated: boolean;
+  /** Whether the node may vote on ring changes. False while its data directory is unverified or may lack a vote. */
+  readonly votes: boolean;
+  readonly moves: MovesView | null;
+  readonly coordinator: CoordinatorStatus;
+  readonly store: ReplicaStoreStatus;
+  readonly background: BudgetStatus;
+  readonly repair: RepairStatus;
+  readonly copies: CopyStatus;
+  readonly collection: CollectionStatus;
+  readonly hints: HintStoreStatus;
+  readonly process: ProcessFigures | null;
+  readonly traces: TraceExportStatus | null;
+  readonly access: { readonly users: number; readonly ageMs: AccessStatus["ageMs"] };
+  /** Messages that were lost: to actors that do not exist, and to members that could not be reached. */
+  readonly messages: { readonly deadLetters: number; readonly lostToPeers: number };
+  readonly connections: { readonly clients: number; readonly peers: number };
+  readonly actors: readonly ActorStatus[];
+};
+
+/** The state of a partition. `digest` is the root hash of its hash tree; null while the tree is being built. */
+export type PartitionState = PartitionHealth & {
+  readonly keys: number | null;
+  readonly digest: string | null;
+};
+
+/** Answer to `partitions`. The partitions are sorted by number. */
+export type PartitionsView = { readonly epoch: number; readonly partitions: readonly PartitionState[] };
+
+/** The epoch of the ring for which a change was planned. If the ring has another epoch now, the change is refused. */
+export type Planned = { readonly epoch?: number };
+
+/** Answer to `join`. */
+export type JoinOutcome =
+  | { readonly ok: true; readonly epoch: number; readonly members: readonly Member[] }
+  | Refusal;
+
+/** A node that asks to join. The node is refused if its settings differ from the cluster's settings. */
+export type Candidate = Planned & {
+  readonly member: Member;
+  readonly cluster: string;
+  readonly partitions: number;
+  readonly conflicts: ConflictPolicy;
+  readonly n: number;
+  readonly hash: string;
+  readonly holdsData: boolean;
+  readonly replaces?: NodeId;
+  /** Whether the joining node is the first entry of its own seed list. Absent if it does not join through seeds. */
+  readonly isFirst?: boolean;
+};
+
+/** The outcome of a membership change. `partitions` is the number of partitions that still have to move. */
+export type ChangeOutcome =
+  | { readonly ok: true; readonly epoch: number; readonly partitions: number }
+  | Refusal;
+
+/** Answer to `restoreVotes`: how many members have regained the right to vote on ring changes. */
+export type VotesOutcome = { readonly ok: true; readonly restored: number } | Refusal;
+
+/** A question about the effects of a membership change. */
+export type PreviewRequest = {
+  readonly kind: "join" | "leave" | "replace" | "force-remove" | "rebalance";
+  /** The member that leaves. Null means the receiver of this request. Not used for `join` and `rebalance`. */
+  readonly id: NodeId | null;
+  /** The node that joins. Null means the node that receives this request. */
+  readonly member: Member | null;
+  /** The address of a member that computes the preview. Null means that the receiver computes it. */
+  readonly known: string | null;
+};
+
+/** The effects of a membership change. */
+export type Preview = {
+  readonly ok: true;
+  readonly epoch: number;
+  readonly members: number;
+  readonly moves: readonly Move[];
+  /** How many bytes must be copied, approximately. */
+  readonly bytes: number;
+  readonly estimateMs: number;
+  /** Warnings for the user: drawbacks of the change, such as too few replicas, and anything that blocks it now. */
+  readonly violations: readonly string[];
+  /** The members that get another zone or weight; absent if there are none. */
+  readonly updates?: readonly MemberUpdate[];
+} | Refusal;
+
+/** The progress of a membership change. */
+export type MovesView = {
+  /** The epoch of the ring with which the change began. */
+  readonly since: number;
+  readonly joining: NodeId | null;
+  readonly leaving: NodeId | null;
+  readonly isGone: boolean;
+  /** The members that get another zone or weight when the change is complete; absent if there are none. */
+  readonly updates?: readonly MemberUpdate[];
+  readonly copying: number;
+  /** The number of partitions that are copied, but wait until all their owners know the new ring. */
+  readonly settling: number;
+  /** How many bytes still have to be copied, approximately. */
+  readonly bytesLeft: number;
+  /** The members that the change waits for, because they are suspect or down. */
+  readonly away: readonly NodeId[];
+  /** How many hints the leaving member still has to hand over; null if unknown, or if no member leaves. */
+  readonly hintsLeft: number | null;
+};
+
+/** Answer to `admit`: the encoded new ring, and the cluster's progress in tombstone garbage collection. */
+export type AdmitOutcome =
+  | { readonly ok: true; readonly ring: Uint8Array; readonly collection: RoundsReport }
+  | Refusal;
+
+/** The questions and commands that the operator accepts from people, tools and other nodes. */
+export type OperatorProtocol = {
+  status: [Record<never, never>, NodeStatus];
+  /** Returns only the node's problems and their severity. This is less work for the node than `status`. */
+  health: [Record<never, never>, Verdict];
+  clusterState: [Record<never, never>, ClusterState];
+  overview: [Record<never, never>, Overview];
+  ring: [Record<never, never>, RingView];
+  partitions: [Record<never, never>, PartitionsView];
+  explain: [{ key: Uint8Array; timeoutMs: number }, Explanation];
+  /** Makes this node a member of the cluster to which the node at `known` belongs. */
+  join: [{ known: string } & Planned, JoinOutcome];
+  replace: [{ known: string; old: NodeId } & Planned, JoinOutcome];
+  /** Makes this node hand over its data and leave the cluster. */
+  leave: [Planned, ChangeOutcome];
+  /** Removes a member that will not come back. `alive`: removes the member even if this node considers it alive. */
+  forceRemove: [{ id: NodeId; alive?: boolean } & Planned, ChangeOutcome];
+  /** Gives every member the zone and the weight of its settings, and moves the partitions to match them. */
+  rebalance: [Planned, ChangeOutcome];
+  /** Cancels the running membership change. Partitions that have not moved yet stay with their old owners. */
+  cancel: [Record<never, never>, ChangeOutcome];
+  /** Lets members that were restored from a backup vote on ring changes again: see `actors/admin/restore_votes.ts`. */
+  restoreVotes: [Record<never, never>, VotesOutcome];
+  preview: [PreviewRequest, Preview];
+  /** Sent by a node that wants to join this node's cluster. */
+  admit: [Candidate, AdmitOutcome];
+  /** Starts a backup to an empty or new directory on this node's machine. */
+  backup: [{ directory: string }, BackupBegun];
+  backupProgress: [{ number: number }, BackupProgress];
+  /** Returns the trace spans that this node has kept for the request with this trace id. */
+  trace: [{ id: string }, readonly Span[]];
+  /** Lists keys of the cluster. A user gets only the keys that the user may read. */
+  keys: [ListRequest, Listed | Failure];
+  items: [ItemsRequest, ListedItems | Failure];
+  users: [Record<never, never>, AccessStatus];
+  changeUser: [UserChange, UserOutcome];
+  /** Returns the budget for background work. If `set` is not null, changes it until this node restarts. */
+  background: [{ set: BudgetSettings | null }, BudgetStatus];
+};
+
+export const settingsShape = record({
+  zone: text(LIMITS.nameBytes),
+  weight: real(0, Number.MAX_VALUE),
+  conflicts: oneOf(...CONFLICT_POLICIES),
+  r: integer(1, LIMITS.replicas),
+  w: integer(1, LIMITS.replicas),
+});
+
+/** The settings with which a member was started. `r` and `w` are the defaults of the requests that it coordinates. */
+export type MemberSettings = Shaped<typeof settingsShape>;
+
+export const OPERATOR_MESSAGES = {
+  /** Returns a short report about this node. */
+  summary: { body: record({}), reply: summaryShape },
+  /** Returns the settings of this node that concern the whole cluster. */
+  settings: { body: record({}), reply: settingsShape },
+  /** Connects to a node that wants to join. Returns null if it answers at its address, and otherwise the reason. */
+  probe: { body: record({ id: hexId(16), address: hostAndPort }), reply: nullable(text(4_096)) },
+};
+
+/** All messages to the operator: from people and tools, from other members, and from this node. */
+export type OperatorActorProtocol = OperatorProtocol & ProtocolOf<typeof OPERATOR_MESSAGES> & {
+  /** Find out how a vote on a join has ended, because client writes wait for it. Never sent to a peer. */
+  inquire: [Record<never, never>, void];
+  /**
+   * A member of another cluster has connected to this node, which runs alone. `known` is that member's address. Never
+   * sent to a peer.
+   */
+  contacted: [{ known: string }, void];
+  /** Check whether this node's address still belongs to a member of another cluster. Sent by a timer. */
+  lookAgain: [Record<never, never>, void];
+  /** Ask again for the outcome of this node's request to join a cluster. Sent by a timer. */
+  askAgain: [{ waitMs: number }, void];
+  /** Ask the seed nodes which cluster they belong to: see `actors/admin/seeds.ts`. Sent by a timer. */
+  seek: [{ waitMs: number }, void];
+  /** Run the node's periodic health check (`actors/admin/health.ts`). Sent by a timer. */
+  look: [Record<never, never>, void];
+};
+
+/** The outcome of a backup: the location and size of the finished backup, or the reason why it failed. */
+export type BackupOutcome = {
+  readonly ok: true;
+  readonly directory: string;
+  readonly files: number;
+  readonly sizeBytes: number;
+  readonly keys: number;
+} | Refusal;
+
+/** Answer to `backup`. The number identifies the backup in `backupProgress`. */
+export type BackupBegun = { readonly ok: true; readonly number: number } | Refusal;
+
+/** Answer to `backupProgress`: the completed part, from 0 to 1, and the outcome once the backup has ended. */
+export type BackupProgress =
+  | { readonly ok: true; readonly fraction: number; readonly outcome: BackupOutcome | null }
+  | Refusal;

@@ -1,0 +1,38 @@
+/** The messages of the actors that repair replicas, and their parts of the status report. */
+
+/** The refiller's part of the node's status report. */
+export type CopyStatus = {
+  /** The number of bytes that this actor has fetched from other owners of partitions since it started. */
+  readonly fetchedBytes: number;
+};
+
+export type RefillerProtocol = {
+  /** Fetch the data that this node lacks. Sent by a timer, and by the replica store after it has lost data. */
+  refill: [Record<never, never>, void];
+  describe: [Record<never, never>, CopyStatus];
+};
+
+/** A partition that this node shares with other owners. */
+export type PartitionHealth = {
+  readonly partition: number;
+  /** The time since the partition was last compared successfully with all other owners; null: not yet. */
+  readonly wholeMs: number | null;
+};
+
+/** The part of the node's status report about anti-entropy. The counters are 0 when the actor starts. */
+export type RepairStatus = {
+  readonly partitions: number;
+  /** The number of partitions not yet compared successfully with all other owners since the actor started. */
+  readonly unknown: number;
+  /**
+   * The longest time since any partition was last compared with all its other owners; null if none was compared yet.
+   */
+  readonly oldestWholeMs: number | null;
+  /** How often differences between two owners were repaired. Comparisons without a difference do not count. */
+  readonly exchanges: number;
+  /** Failed comparisons and exchanges: an owner did not answer, the ring changed, or something was damaged. */
+  readonly failures: number;
+  /** The number of keys that anti-entropy has updated on at least one of the two compared owners. */
+  readonly keysRepaired: number;
+  readonly bytesExchanged: number;
+};

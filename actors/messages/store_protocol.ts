@@ -1,0 +1,248 @@
+/** The messages of the replica store. Those for reads and writes of keys are declared in `key_requests.ts`. */
+
+import { HASH_BYTES } from "../dynamo/object/hash.ts";
+import type { Seen } from "../dynamo/object/context.ts";
+import type { EngineStats } from "../../storage/engine/engine.ts";
+import type { Ring } from "../dynamo/ring/ring.ts";
+import type { ActorId, EncodedObject, RequestId } from "../dynamo/object/ids.ts";
+import type { Traced } from "../runtime/tracing.ts";
+import type { RemovalProtocol } from "./removal_protocol.ts";
+import type { TreeProtocol, TreeStatus } from "./tree_protocol.ts";
+import {
+  bytes,
+  integer,
+  list,
+  nullable,
+  optional,
+  outcome,
+  type ProtocolOf,
+  record,
+  type RecordOf,
+  type Shape,
+  type Shaped,
+  tagged,
+  text,
+} from "../../storage/util/shape.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import type { ReplicaRead, ReplicaWrite } from "./key_requests.ts";
+import type { ReadAnswer, WriteRefusal } from "../dynamo/quorum/answers.ts";
+import type { Clock } from "../dynamo/object/version_vector.ts";
+import type { Loss } from "../dynamo/recovery/incomplete.ts";
+import type { Placement } from "../dynamo/ring/ownership.ts";
+
+/** The maximum number of keys in one message between replica stores. */
+export const PAGE_ENTRIES = 1000;
+
+const partition = integer(0, LIMITS.partitions - 1);
+const key = bytes(LIMITS.storedKeyBytes, 1);
+const object = bytes(LIMITS.messageBytes);
+
+/** Validators for the fields that several messages share. */
+export const FIELD = {
+  partition,
+  partitions: list(partition, LIMITS.partitions),
+  key,
+  keys: list(key, PAGE_ENTRIES),
+  object,
+  /** The hash of a key and its object, as `encodeHash` returns it. */
+  hash: bytes(HASH_BYTES, HASH_BYTES),
+};
+
+/** The partition that a request is for, and the epoch of the ring in which the sender found its owners. */
+export const placement = { partition, epoch: integer(1) };
+
+/** A message field: the number of the sender's tombstone collection round when it read the message's objects. */
+export const stamped = { stamp: integer(0) };
+export type Stamped = RecordOf<typeof stamped>;
+
+/** A key of a partition, and its object. */
+export const partitionEntry = record({ key, object });
+export type PartitionEntry = Shaped<typeof partitionEntry>;
+
+const held = { object: nullable(object), stamp: optional(stamped.stamp) };
+const refused = { epoch: optional(integer(1)) };
+/** Validates the reply to `inspect`. The reply has the same fields as the answer to a read. */
+const inspected: Shape<ReadAnswer> = outcome(
+  record(held),
+  tagged("code", {
+    "not-whole": held,
+    unreadable: refused,
+    "wrong-epoch": refused,
+    overloaded: refused,
+    unavailable: refused,
+  }),
+);
+
+/** Asks the coordinator's own replica to create a version from a client's write. */
+export interface VersionRequest extends Placement, Traced {
+  readonly key: Uint8Array;
+  /** The value to store; null to delete the key. */
+  readonly value: Uint8Array | null;
+  /** CRC-32C of `value`, as the sender of the write calculated it; 0 for a delete. */
+  readonly crc32c: number;
+  /** The context that the client sent, not checked yet; null if there is none. */
+  readonly context: Uint8Array | null;
+  /** The value expires after this many milliseconds. */
+  readonly ttlMs?: number | undefined;
+  /** When the value expires, in milliseconds since the Unix epoch. */
+  readonly expiresMs?: number | undefined;
+  /** Whether the write also overwrites values that the client has not read. Set only if the key has one replica. */
+  readonly replace?: boolean | undefined;
+  /** The media type of the value. */
+  readonly contentType?: string | undefined;
+  /** The Unix time at which the existing value was first written. Set only to change its expiry or to expire it. */
+  readonly ageMs?: number | undefined;
+  /** Whether the write is an increment. Then `value` is the amount, as decimal text. */
+  readonly adds?: boolean | undefined;
+  /** Set if the write is to replace all values: the latest write time that its read of R replicas has found. */
+  readonly afterMs?: number | undefined;
+  /** For an increment: the cluster's time when its sender read the counter; undefined if it was unknown. */
+  readonly readMs?: number | undefined;
+  /** Whether the write imports a sibling, so that the higher limits for imports apply. */
+  readonly isImport?: boolean | undefined;
+  /** All retries of the client's write have the same id. */
+  readonly requestId: RequestId;
+  /** The number of this attempt; 0 unless an earlier attempt may have created a version. */
+  readonly attempt: number;
+  readonly ticket: number;
+  /** The end of the attempt's lease, on the monotonic clock. From then on, the store refuses the request as `late`. */
+  readonly createBy: number;
+  /**
+   * Whether the coordinator has already fetched the key from the other replicas. If so, the version is created even if
+   * this replica still lacks writes that the context includes.
+   */
+  readonly caughtUp: boolean;
+}
+
+/** The result of creating a version. `object` goes to the other replicas. `seen` becomes the client's new context. */
+export type VersionAnswer =
+  | ({ readonly ok: true; readonly object: EncodedObject; readonly seen: Seen } & Stamped)
+  | {
+    readonly ok: false;
+    readonly code:
+      | WriteRefusal
+      | "bad-context"
+      | "too-many-siblings"
+      | "too-large"
+      | "not-a-number"
+      | "superseded"
+      | "late"
+      | "behind";
+    readonly message: string;
+    /** Whether the write was certainly not stored. False if another attempt has created a version. */
+    readonly definite: boolean;
+    readonly epoch?: number;
+  };
+
+/** The partitions whose copies must be repaired with data from other owners. */
+export interface Losses {
+  /** The ring in which to look up the other owners of the listed partitions. */
+  readonly ring: Ring;
+  /** The partitions that must be fetched from other owners. */
+  readonly losses: readonly Loss[];
+  /** The partitions whose local copies may still hold deleted values, for example after a restore from a backup. */
+  readonly outdated: readonly number[];
+  /** The partitions that have data in damaged files of the storage engine. */
+  readonly damaged: readonly number[];
+}
+
+const counts = list(integer(0), LIMITS.partitions);
+
+export const REPLICA_STORE_MESSAGES = {
+  /** Return what this replica holds under a key, for the command `explain`. */
+  inspect: { body: record({ key, partition }), reply: inspected },
+  /** List the partitions that this node has finished copying to its disk for the running membership change. */
+  progress: {
+    body: record({}),
+    reply: record({
+      epoch: integer(1),
+      since: integer(1),
+      ready: FIELD.partitions,
+      /** The partitions that the store still has to fetch. Older releases do not send this field. */
+      incomplete: optional(FIELD.partitions),
+      /** An id that changes when the store restarts or loses data (`runId`). Older releases do not send this field. */
+      life: optional(text(64)),
+    }),
+  },
+  /** Report how many keys and about how many bytes this node holds of each partition. */
+  weigh: { body: record({}), reply: record({ partitions: FIELD.partitions, keys: counts, bytes: counts }) },
+};
+export type MoveProgress = Shaped<typeof REPLICA_STORE_MESSAGES.progress.reply>;
+export type StoreWeights = Shaped<typeof REPLICA_STORE_MESSAGES.weigh.reply>;
+
+type ControlProtocol = TreeProtocol & RemovalProtocol & ProtocolOf<typeof REPLICA_STORE_MESSAGES>;
+
+export type ReplicaStoreProtocol = ControlProtocol & {
+  /** Read one key. Answered with `coordinator.replicaRead`. */
+  read: [ReplicaRead, void];
+  /** Merge an object into the stored object. Answered with `coordinator.stored` when the result is durable. */
+  write: [ReplicaWrite, void];
+  /** Create a version. Answered with `coordinator.created`, then with `stored` when durable. Never sent to a peer. */
+  createVersion: [VersionRequest, void];
+  /** Use this ring from now on. Never sent to a peer. */
+  ring: [{ ring: Ring }, void];
+  /** Mark all partitions as incomplete, because the data directory may be an old backup. Never sent to a peer. */
+  loseAll: [Record<never, never>, void];
+  /** List the partitions whose copies must be repaired. Never sent to a peer. */
+  listIncomplete: [Record<never, never>, Losses];
+  /** Drop the partitions that no longer belong to this node. Sent by the store's own timer. */
+  tidy: [Record<never, never>, void];
+  /** Mark a fetched partition as complete, unless it lost more data during the fetch. Never sent to a peer. */
+  refilled: [Loss, void];
+  /**
+   * Refuse client writes if `raised` is true, else accept them again. With `ifEmpty`, a store that holds data ignores
+   * this message. Returns whether the store holds data. Never sent to a peer.
+   */
+  fence: [{ raised: boolean; ifEmpty: boolean }, { holdsData: boolean }];
+  /**
+   * Copy the store to a directory. `copied` resolves when the copy is finished, with the statistics that the storage
+   * engine had when the copy began. Never sent to a peer.
+   */
+  copyStore: [
+    { directory: string; onProgress: (fraction: number) => void },
+    { copied: Promise<EngineStats> },
+  ];
+  /** Return the next batch of expired keys; null if the store has none. Never sent to a peer. */
+  expired: [{ nowMs: number }, ExpiryStep | null];
+  describe: [Record<never, never>, ReplicaStoreStatus];
+};
+
+/** The replica store's part of the node's status report. */
+export type ReplicaStoreStatus = {
+  readonly engine: EngineStats;
+  /** This store's present id in version vectors. */
+  readonly actorId: ActorId;
+  /**
+   * The number of partitions whose local copy may lack acknowledged writes. Partitions that are copied only because the
+   * ring changes do not count.
+   */
+  readonly notWhole: number;
+  /** How many partitions this node still has to copy from other nodes because the ring changes. */
+  readonly awaited: number;
+  /** The number of damaged places that the store has found in its files since it began to open them. */
+  readonly damage: number;
+  /** How often the store found something that should never happen, such as a value that does not match its CRC-32C. */
+  readonly alarms: number;
+  /** With the policy `last-write-wins`: how many values were replaced by clients that had not read them. */
+  readonly overwritten: number;
+  readonly trees: TreeStatus;
+  /** How many copies of partitions may be outdated. They are not used until they are replaced or found to be valid. */
+  readonly suspects: number;
+  /** How many keys are known to hold only tombstones, and how many such keys were removed since the start. */
+  readonly tombstones: { readonly known: number; readonly collected: number };
+};
+
+export interface ExpiredKey {
+  readonly key: Uint8Array;
+  /** The version vector of the key. The delete replaces only the versions that this vector includes. */
+  readonly clock: Clock;
+  /** When the newest of the expired values was written, in milliseconds since 1970. */
+  readonly ageMs: number;
+  readonly expiresMs: number;
+}
+
+/** The expired keys in one page of a partition, and the number of bytes read. */
+export interface ExpiryStep {
+  readonly due: readonly ExpiredKey[];
+  readonly readBytes: number;
+}

@@ -1,0 +1,111 @@
+/**
+ * The messages with which the replicas of a partition find and repair differences (`actors/repair/exchange.ts`).
+ *
+ * A store refuses a request if it does not own the partition, or if the owners have changed since the epoch of the
+ * sender's ring. In an answer, `ok` is false if the request was refused or the disk cannot be read.
+ *
+ * If the engine of a store has failed to write, the store still sends the keys and objects that it has. But it sends no
+ * digests of whole partitions, and merges nothing.
+ */
+
+import { type Cut, DIGEST_BYTES } from "../dynamo/merkle/digest.ts";
+import { FIELD, PAGE_ENTRIES, partitionEntry, placement, stamped } from "./store_protocol.ts";
+import {
+  bytes,
+  flag,
+  integer,
+  list,
+  nullable,
+  oneOf,
+  optional,
+  type ProtocolOf,
+  record,
+  type RecordOf,
+  type Shaped,
+} from "../../storage/util/shape.ts";
+import type { KeyPage } from "../dynamo/merkle/difference.ts";
+
+/** The maximum number of partitions in a `treeRoots` request, and of range boundaries in a `treeDigests` request. */
+export const TREE_ITEMS = 1024;
+
+const cut = nullable(FIELD.key);
+const entries = list(partitionEntry, PAGE_ENTRIES);
+
+/** A key range: `after` is exclusive, `upTo` is inclusive. A null bound means the start or the end of the partition. */
+const stretch = { ...placement, after: cut, upTo: cut };
+export type Stretch = RecordOf<typeof stretch>;
+
+/** One digest (`encodeDigest`) for each requested partition or range; null if this store cannot provide it. */
+const digests = record({ ok: flag, digests: list(nullable(bytes(DIGEST_BYTES, DIGEST_BYTES)), TREE_ITEMS) });
+export type Digests = Shaped<typeof digests>;
+
+/** The digests of the subranges of a key range. `cuts` lists the boundary keys, including both ends of the range. */
+export interface CutDigests extends Digests {
+  readonly cuts: readonly Cut[];
+}
+
+export const TREE_MESSAGES = {
+  /** Return the digests of whole partitions. */
+  treeRoots: {
+    body: record({ epoch: integer(1), partitions: list(FIELD.partition, TREE_ITEMS) }),
+    reply: digests,
+  },
+  /** Return one digest for each key range. `cuts` lists the keys at the boundaries of the ranges. */
+  treeDigests: { body: record({ ...placement, cuts: list(cut, TREE_ITEMS) }), reply: digests },
+  /** Return at most `most` keys of a range, in order, with the hashes of their objects. */
+  treeKeys: {
+    body: record({
+      ...stretch,
+      most: optional(integer(1)),
+      /** Whether to return the objects too, and not only their hashes. Older releases ignore this field. */
+      withObjects: optional(flag),
+    }),
+    reply: record({
+      ok: flag,
+      keys: list(record({ key: FIELD.key, hash: FIELD.hash, object: optional(FIELD.object) }), PAGE_ENTRIES),
+      /** The next page begins after this key; null if the range has no more keys. */
+      next: cut,
+      isDamaged: flag,
+      stamp: optional(stamped.stamp),
+    }),
+  },
+  /** Return the objects of these keys, up to a size limit. `done` in the reply is the number of keys handled. */
+  treeObjects: {
+    body: record({ ...placement, keys: FIELD.keys }),
+    reply: record({ ok: flag, entries, done: integer(0, PAGE_ENTRIES), ...stamped }),
+  },
+  /**
+   * Merge these objects. `taken`: all were merged. `busy`: none was merged, because earlier objects are not durable
+   * yet; send the objects again. `refused`: at least one object was not merged.
+   */
+  treeMerge: {
+    body: record({ ...placement, entries, ...stamped }),
+    reply: oneOf("taken", "busy", "refused"),
+  },
+};
+export type KeyRequest = Shaped<typeof TREE_MESSAGES.treeKeys.body>;
+export type Objects = Shaped<typeof TREE_MESSAGES.treeObjects.reply>;
+export type MergeAnswer = Shaped<typeof TREE_MESSAGES.treeMerge.reply>;
+
+/** The empty replies that a store sends when it refuses a request. */
+export const NO_DIGESTS: Digests = { ok: false, digests: [] };
+export const NO_PIECES: CutDigests = { ok: false, digests: [], cuts: [] };
+export const NO_KEYS: KeyPage = { ok: false, keys: [], next: null, isDamaged: false };
+export const NO_OBJECTS: Objects = { ok: false, entries: [], done: 0, stamp: 0 };
+
+export type TreeProtocol = ProtocolOf<typeof TREE_MESSAGES> & {
+  /** Split a key range into at most `most` subranges, and return the digest of each subrange. */
+  treePieces: [Stretch & { most: number }, CutDigests];
+  /** Continue building the hash trees: read the next batch of keys. Sent by the store's own timer. */
+  survey: [Record<never, never>, void];
+};
+
+/** The part of the node's status report about the hash trees. */
+export interface TreeStatus {
+  /** How many partitions have a hash tree that does not contain all keys yet. */
+  readonly unknown: number;
+  /** How many leaves all hash trees have together. */
+  readonly leaves: number;
+  /** How often a hash tree disagreed with the stored data although no data was damaged. Above 0 means a bug. */
+  readonly wrong: number;
+}

@@ -1,0 +1,77 @@
+/**
+ * The users of a cluster and their rights. Pure functions.
+ *
+ * Every member has a table of all users. When two tables are merged, the newer record of each user wins. A removed user
+ * keeps a record. Otherwise an older record from another member would bring the user back.
+ */
+
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { decodeMsgpack, encodeMsgpack } from "../../storage/util/msgpack.ts";
+import { hexId, integer, list, nullable, oneOf, record, shape, text } from "../../storage/util/shape.ts";
+
+/** The rights of a user: `read` reads keys, `write` also writes them, `admin` may do everything. */
+export type Role = "read" | "write" | "admin";
+
+/** Each role includes the rights of the roles before it. */
+export const ROLES: readonly Role[] = ["read", "write", "admin"];
+
+/** The record of a user. A removed user keeps a record, with the role null. */
+export type User = {
+  readonly name: string;
+  /** The user's rights. Null if the user was removed. */
+  readonly role: Role | null;
+  /** The user may only use keys that begin with one of these prefixes. Empty: all keys. */
+  readonly prefixes: readonly string[];
+  /** The salted hash of the password; empty if the user was removed. */
+  readonly verifier: string;
+  /** Grows with each change to the user. If two members have different records of a user, the higher version wins. */
+  readonly version: number;
+  /** A tie-breaker: 8 random bytes as hex. If two records have the same version, the greater `stamp` wins. */
+  readonly stamp: string;
+};
+
+export type Users = ReadonlyMap<string, User>;
+
+/** The maximum number of users in a cluster, including removed users. */
+export const MOST_USERS = 10_000;
+export const MOST_PREFIXES = 16;
+
+const USER = record({
+  name: text(LIMITS.nameBytes, 1),
+  role: nullable(oneOf(...ROLES)),
+  prefixes: list(text(LIMITS.keyBytes), MOST_PREFIXES),
+  verifier: text(LIMITS.nameBytes),
+  version: integer(1),
+  stamp: hexId(8),
+});
+const TABLE = list(USER, 2 * MOST_USERS); // two members may add users at the same time, and the merged table must fit
+
+/** Merges two tables of users. Returns `known` itself if `more` has no newer record. */
+export function mergeUsers(known: Users, more: Users): Users {
+  const newer = more.values().filter((user) => isNewer(user, known.get(user.name))).toArray();
+  return newer.length === 0 ? known : new Map([...known, ...newer.map((user) => [user.name, user] as const)]);
+}
+
+function isNewer(user: User, than: User | undefined): boolean {
+  if (than === undefined) return true;
+  return user.version === than.version ? user.stamp > than.stamp : user.version > than.version;
+}
+
+/** Whether a user has at least the role `needed` and access to `key`, or to all keys if `key` is absent. */
+export function mayDo({ role, prefixes }: User, needed: Role, key?: Uint8Array): boolean {
+  if (role === null || ROLES.indexOf(role) < ROLES.indexOf(needed)) return false;
+  if (prefixes.length === 0) return true;
+  return key !== undefined &&
+    prefixes.some((prefix) => encodeUtf8(prefix).every((byte, at) => key[at] === byte));
+}
+
+/** Encodes all users. Equal sets of users give equal bytes, so that members can compare them by checksum. */
+export function encodeUsers(users: Users): Uint8Array {
+  const sorted = [...users.values()].sort((a, b) => a.name < b.name ? -1 : 1);
+  return encodeMsgpack(sorted.map((user) => shape(USER, user))); // `shape` puts the fields in a fixed order
+}
+
+export function decodeUsers(bytes: Uint8Array): Users {
+  return new Map(shape(TABLE, decodeMsgpack(bytes)).map((user) => [user.name, user]));
+}

@@ -1,0 +1,180 @@
+/**
+ * The handoff delivers hints. A hint is a write that this node keeps for a member that is away, its target (Dynamo,
+ * section 4.6).
+ *
+ * When the target is alive again, its hints are sent to it as ordinary writes, one batch at a time. A hint is deleted
+ * here only when all its recipients have made it durable, and only if it has not changed since it was sent. Otherwise a
+ * crash on either side could lose it. The handoff saves no state, so after a crash it sends some hints again. That does
+ * no harm (FAULTS 59).
+ *
+ * If this node's directory is restored from an old copy, hints that were delivered come back. Such a hint may be
+ * older than a garbage-collected tombstone. Then its recipients refuse it, and it is deleted. This loses no write,
+ * because tombstones are collected only after all older hints were delivered (`actors/repair/collector.ts`).
+ *
+ * If the target no longer owns the partition, the hint goes to all current owners. If some of them are away, a separate
+ * hint is kept for each of them, and the original hint is deleted.
+ *
+ * A node that leaves the cluster cannot wait until the targets return, so it gives its hints to members that stay.
+ */
+
+import type { CoordinatorProtocol } from "../messages/coordinator_protocol.ts";
+import { standInsOf } from "../dynamo/ring/preference_list.ts";
+import type { GossiperProtocol } from "../messages/gossiper_protocol.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import type { Budget } from "../runtime/budget.ts";
+import { isGone, isStaying } from "../dynamo/ring/moves.ts";
+import { ownersOf, type Ring } from "../dynamo/ring/ring.ts";
+import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
+import { periodic } from "../runtime/periodic.ts";
+import type {
+  HandoffProtocol,
+  Hint,
+  HintFate,
+  HintPage,
+  HintStoreProtocol,
+} from "../messages/handoff_protocol.ts";
+
+/** The functions that make the handoff's decisions. A test can replace one of them to simulate a bug. */
+export const HANDOFF_CORE = {
+  recipientsOf,
+  standInsFor,
+  isDelivered: (fate: HintFate): boolean => fate === "arrived",
+  costOf,
+};
+
+/**
+ * Returns the nodes to deliver a hint to. Usually this is only `target`, the node that the hint was kept for. If
+ * `target` no longer owns the partition, all owners get the hint. While the partition moves, the old and the new owners
+ * get it, because the new owners may already have copied the partition from `target`, without this write.
+ */
+function recipientsOf(ring: Ring, partition: number, target: NodeId): NodeId[] {
+  const { owners, others } = ownersOf(ring, partition);
+  const replicas = [...new Set([...owners, ...others].map(({ id }) => id))].filter((id) => !isGone(ring, id));
+  return others.length === 0 && replicas.includes(target) ? [target] : replicas;
+}
+
+/**
+ * Returns the nodes that may keep a hint for the member `away`, in order of preference. Usually this is only `node`,
+ * which has the hint now. If `node` is leaving the cluster, they are the partition's stand-ins and then its owners.
+ */
+function standInsFor(ring: Ring, partition: number, node: NodeId, away: NodeId): NodeId[] {
+  if (ring.change?.leaving !== node) return [node];
+  const { owners, others } = ownersOf(ring, partition);
+  const replicas = [...owners, ...others].map(({ id }) => id).filter((id) => isStaying(ring, id));
+  return [...new Set([...standInsOf(ring, partition), ...replicas])].filter((id) => id !== away);
+}
+
+/** The size of these hints in bytes. Their delivery is charged to the budget for background work. */
+function costOf(hints: readonly Hint[]): number {
+  return hints.reduce((sum, { key, object }) => sum + key.length + object.length, 0);
+}
+
+export interface HandoffOptions {
+  readonly node: NodeId;
+  readonly ring: () => Ring;
+  readonly budget: Pick<Budget, "spend">;
+  readonly core: typeof HANDOFF_CORE;
+}
+
+const ROUND_MS = 1_000;
+const DELIVER_MS = 5_000;
+const ASK = { timeoutMs: 5_000 };
+
+export function handoff(options: HandoffOptions): ActorSpec<HandoffProtocol> {
+  return {
+    name: "handoff",
+    reentrant: true,
+    start(context) {
+      const work = new Handoff(options, context);
+      return { round: periodic(context, "round", () => work.deliverAll(), () => ROUND_MS) };
+    },
+  };
+}
+
+interface Known {
+  readonly ring: Ring;
+  readonly alive: ReadonlySet<NodeId>;
+}
+
+class Handoff {
+  constructor(readonly options: HandoffOptions, readonly context: ActorContext<HandoffProtocol>) {}
+
+  /** Delivers the hints for targets that are alive or no longer members, and all hints if this node is leaving. */
+  async deliverAll(): Promise<void> {
+    const hints = this.context.ref<HintStoreProtocol>("hint_store");
+    const targets = await hints.ask("targets", {}, ASK).catch(() => []);
+    if (targets.length === 0) return;
+    const gossiper = this.context.ref<GossiperProtocol>("gossiper");
+    const news = await gossiper.ask("describe", {}, ASK).catch(() => []);
+    const ring = this.options.ring();
+    const alive = new Set(news.filter(({ liveness }) => liveness === "alive").map(({ node }) => node));
+    const isMember = (id: NodeId) => ring.members.some((member) => member.id === id);
+    const isLeaving = ring.change?.leaving === this.options.node;
+    const due = targets.filter((target) =>
+      isLeaving || alive.has(target) || !isMember(target) || isGone(ring, target)
+    );
+    await Promise.all(due.map((target) => this.#deliverTo(target, { ring, alive })));
+  }
+
+  /** Delivers the hints for a target in batches. Stops after a batch in which a hint could not be delivered. */
+  async #deliverTo(target: NodeId, known: Known): Promise<void> {
+    const { budget, core } = this.options;
+    const store = this.context.ref<HintStoreProtocol>("hint_store");
+    let after: Uint8Array | null = null;
+    let delivered = 0;
+    let outdated = 0;
+    do {
+      const page: HintPage | null = await store.ask("page", { target, after }, ASK).catch(() => null);
+      if (page === null) break;
+      await budget.spend(core.costOf(page.hints));
+      const fates = await Promise.all(page.hints.map((hint) => this.#settle(target, hint, known)));
+      const hints = page.hints.filter((_, index) => core.isDelivered(fates[index]!));
+      const old = page.hints.filter((hint, index) => fates[index] === "collected" && !hints.includes(hint));
+      if (hints.length > 0) store.tell("discard", { target, hints, isOutdated: false });
+      if (old.length > 0) store.tell("discard", { target, hints: old, isOutdated: true });
+      delivered += hints.length;
+      outdated += old.length;
+      if (hints.length + old.length < page.hints.length) break;
+      after = page.next;
+    } while (after !== null);
+    const { log } = this.context;
+    if (outdated > 0) {
+      log.warn("outdated hints are dropped: they could bring back deleted keys", { target, outdated });
+    }
+    if (delivered > 0) log.info("hints were delivered", { target, delivered });
+  }
+
+  /** Sends a hint to its live recipients. For each recipient that is down, finds a node to keep the hint meanwhile. */
+  async #settle(target: NodeId, hint: Hint, known: Known): Promise<HintFate> {
+    const recipients = this.options.core.recipientsOf(known.ring, hint.partition, target);
+    const present = recipients.filter((id) => known.alive.has(id));
+    if (recipients.length === 0) return "failed";
+    let fate: HintFate = "arrived";
+    if (present.length > 0) fate = await this.#send(hint, present, null, known.ring.epoch);
+    for (const away of recipients.filter((id) => !known.alive.has(id))) {
+      if (fate !== "arrived") break;
+      fate = await this.#handOn(target, hint, away, known);
+    }
+    return fate;
+  }
+
+  /** Sends a hint to another node that can keep it until `away` is back. If there is none, the hint stays here. */
+  async #handOn(target: NodeId, hint: Hint, away: NodeId, known: Known): Promise<HintFate> {
+    const { node, core } = this.options;
+    for (const standIn of core.standInsFor(known.ring, hint.partition, node, away)) {
+      if (standIn === node && away === target) return "failed"; // this node has the hint already
+      if (!known.alive.has(standIn)) continue;
+      const fate = await this.#send(hint, [standIn], away, known.ring.epoch);
+      if (fate !== "failed") return fate;
+    }
+    return "failed";
+  }
+
+  /** Sends a hint. The recipients store the write, or keep it as a hint for the node `keepFor` if that is not null. */
+  #send(hint: Hint, recipients: readonly NodeId[], keepFor: NodeId | null, epoch: number): Promise<HintFate> {
+    const deadline = this.context.environment.clock.now() + DELIVER_MS;
+    return this.context.ref<CoordinatorProtocol>("coordinator")
+      .ask("deliver", { ...hint, epoch, recipients, keepFor, deadline }, { timeoutMs: DELIVER_MS })
+      .catch(() => "failed");
+  }
+}

@@ -1,0 +1,370 @@
+/**
+ * The hint store keeps writes for owners that are away (Dynamo, section 4.6, hinted handoff). They are not stored among
+ * the node's own objects, because they would be read as if this node were an owner, and stay there for ever. When the
+ * owner, which is called the target of the hint, is back, the hint is delivered to it (`actors/repair/handoff.ts`).
+ *
+ * A hint is acknowledged only when it is durable, and deleted only when it is durable at its target. A full store
+ * refuses new hints and deletes no old ones (FAULTS 58). Hints for the same target and key are merged.
+ *
+ * If no owner can be reached, the hint store creates the version for a client's write. A version is named by its
+ * creator's id (the actor id) and a counter. A replica that holds a version must know what became of all earlier
+ * versions of the key with the same actor id (`../dynamo/object/object.ts`, gap rule). But the hint store forgets the
+ * versions that it has delivered. If the next version had the same actor id, all replicas would conclude that the
+ * earlier one was replaced, and would drop it. Therefore:
+ * - the hint store has its own actor id, and takes a new one at each start, as the replica store does;
+ * - a new version is merged with all hints for the key, whatever their target is;
+ * - if a hint was deleted, is damaged or cannot be merged, the hint store takes a new actor id before it creates the
+ *   next version. This happens rarely.
+ */
+
+import { type Engine, EngineError } from "../../storage/engine/engine.ts";
+import { counterOf } from "../dynamo/object/version_vector.ts";
+import { encodeObject } from "../dynamo/object/codec.ts";
+import { decodeSeen } from "../dynamo/object/context.ts";
+import { newActorId } from "../dynamo/object/dots.ts";
+import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
+import { merge } from "../dynamo/object/merge.ts";
+import { createVersion, type StoredObject, verifyValues } from "../dynamo/object/object.ts";
+import { isStale } from "../dynamo/recovery/gc_rounds.ts";
+import type { Waiter } from "./commit_groups.ts";
+import { ObjectStore } from "./object_store.ts";
+import type { ReplicaStoreOptions } from "./options.ts";
+import type { Keep, ReplicaRead, ReplicaRequest } from "../messages/key_requests.ts";
+import type { WriteRefusal } from "../dynamo/quorum/answers.ts";
+import { VersionCreator } from "./version_creator.ts";
+import type { RingManagerProtocol } from "../messages/ring_protocol.ts";
+import { partitionOf, type Ring } from "../dynamo/ring/ring.ts";
+import { equalBytes } from "../../storage/util/bytes.ts";
+import type { ActorContext, ActorSpec } from "../runtime/actor.ts";
+import type { Handlers } from "../runtime/messages.ts";
+import { encodeHint, type HintRecord } from "./hint_record.ts";
+import { hasRoom } from "./hint_usage.ts";
+import { KeptHints, UNREADABLE } from "./kept_hints.ts";
+import type {
+  Hint,
+  HintedVersionRequest,
+  HintPage,
+  HintStoreProtocol,
+  HintStoreStatus,
+} from "../messages/handoff_protocol.ts";
+
+/** The functions that make the hint store's decisions. A test can replace one of them to simulate a bug. */
+export const HINT_STORE_CORE = {
+  createVersion,
+  verifyValues,
+  decodeSeen,
+  newActorId,
+  hasRoom,
+  mustRenew,
+  isStale,
+};
+
+/**
+ * Whether the store needs a new actor id (its id in version vectors) after it drops a hint. `issued` is the number of
+ * versions that the store has created with its current id.
+ */
+function mustRenew(issued: number): boolean {
+  return issued > 0;
+}
+
+type Shared = "node" | "current" | "conflicts" | "wallMs" | "trust" | "collection" | "space";
+
+export interface HintStoreOptions extends Pick<ReplicaStoreOptions, Shared> {
+  /** Opens the storage engine. `lossy` is true if hints that were acknowledged earlier may be missing. */
+  open(): Promise<{ readonly engine: Engine; readonly lossy: boolean }>;
+  readonly core: typeof HINT_STORE_CORE;
+}
+
+const COUNT_AGAIN_MS = 1_000;
+const INVALID = "its partition, round number or object is not valid";
+
+export function hintStore(options: HintStoreOptions): ActorSpec<HintStoreProtocol> {
+  return {
+    name: "hint_store",
+    async start(context) {
+      const { engine, lossy } = await options.open();
+      const store = new HintStore(options, context, engine, lossy);
+      context.onStop(() => store.close());
+      await store.onCount();
+      return store.handlers();
+    },
+  };
+}
+
+/** A decoded hint, or the merge of several hints for one key. */
+interface Kept {
+  readonly object: StoredObject;
+  readonly bytes: EncodedObject;
+  readonly stamp: number;
+  /** Whether the hint may hold a deleted value whose tombstone was collected. Such a hint is not read or merged. */
+  readonly isOutdated: boolean;
+}
+
+class HintStore {
+  readonly #objects: ObjectStore;
+  readonly #creator: VersionCreator;
+  readonly #hints: KeptHints;
+  /** The current step of recovery from disk damage: first damaged files are rewritten, then the hints are counted. */
+  #mending: "no" | "rewriting" | "counting" = "no";
+  readonly #counts = { taken: 0, delivered: 0, outdated: 0, refused: 0 };
+
+  constructor(
+    readonly options: HintStoreOptions,
+    readonly context: ActorContext<HintStoreProtocol>,
+    engine: Engine,
+    readonly lossy: boolean,
+  ) {
+    this.#objects = new ObjectStore(options.node, engine, context, options.core, options.space);
+    this.#hints = new KeptHints(engine, context.log, () => void this.#onDamaged());
+    this.#creator = new VersionCreator({
+      ...options,
+      store: this.#objects,
+      clock: context.environment.clock,
+      isBarred: () => this.#isBarred || !options.trust.now.knowsCollected,
+      ring: () => this.#ring,
+      isFenced: () => options.current().isFenced || this.#isLeaving,
+      isMisplaced: ({ epoch }) => epoch < this.#ring.epoch,
+      onDamaged: () => Promise.resolve(true),
+    });
+    if (lossy) {
+      context.log.error("hints for other members may be lost", { damage: engine.damageAtOpen.length });
+    }
+  }
+
+  handlers(): Handlers<HintStoreProtocol> {
+    const { tracer } = this.context;
+    return {
+      keep: (body) => this.#onKeep(tracer.follow("keep a hint", body)),
+      read: (body) => this.#onRead(tracer.follow("read hints", body)),
+      createVersion: (body) => this.#onCreateVersion(tracer.follow("create the version as a hint", body)),
+      count: () => this.onCount(),
+      targets: async () => {
+        await this.#hints.catchUp();
+        return this.#hints.tally?.targets().map(({ node }) => node) ?? [];
+      },
+      page: ({ target, after }) => this.#onPage(target, after),
+      discard: async ({ target, hints, isOutdated }) => {
+        const gone = await this.#hints.discard(target, hints);
+        this.#counts[isOutdated ? "outdated" : "delivered"] += gone;
+        if (gone > 0) this.#onForgotten();
+      },
+      left: () => ({ epoch: this.#ring.epoch, count: this.#hints.tally?.count ?? null }),
+      close: async ({ round }) => {
+        const { core, collection } = this.options;
+        const hasOlder = await this.#hints.hasAny(({ stamp }) => core.isStale(stamp, round));
+        return { isClosed: !hasOlder && await collection.close(round) };
+      },
+      describe: () => this.#describe(),
+    };
+  }
+
+  close(): Promise<void> {
+    return this.#objects.close();
+  }
+
+  async onCount(): Promise<void> {
+    await this.#hints.count();
+    if (this.#mending === "counting") this.#mending = "no";
+    if (this.#hints.tally === null) this.context.after(COUNT_AGAIN_MS, "count", {});
+  }
+
+  #describe(): HintStoreStatus {
+    const { tally, damaged } = this.#hints;
+    const { engine, dots } = this.#objects;
+    return {
+      count: tally?.count ?? 0,
+      bytes: tally?.bytes ?? 0,
+      targets: tally?.targets() ?? [],
+      ...this.#counts,
+      damage: engine.damageAtOpen.length + damaged,
+      lossy: this.lossy,
+      refusing: this.#objects.refusing,
+      actorId: dots.actorId,
+    };
+  }
+
+  /** Rewrites the damaged files, so that the damage is not found again. */
+  async #onDamaged(): Promise<void> {
+    this.#onForgotten();
+    if (this.#mending !== "no") return;
+    this.#mending = "rewriting";
+    try {
+      await this.#hints.mend();
+      this.#mending = "counting";
+      // Count the hints in a separate message. Messages are handled one at a time, so no hint changes during the count.
+      this.context.after(0, "count", {});
+    } catch (error) {
+      this.#mending = "no";
+      if (!(error instanceof EngineError)) return this.context.crash(error);
+      if (!this.#objects.isClosed) {
+        this.context.log.warn("damaged hint files could not be rebuilt yet", { error: String(error) });
+      }
+    }
+  }
+
+  /**
+   * Called when a hint was deleted or lost. The hint store takes a new id in version vectors. With the old id, its next
+   * version of the key would seem to supersede the version in that hint.
+   */
+  #onForgotten(hint: Kept | null = null): void {
+    const { dots } = this.#objects;
+    if (hint !== null && counterOf(hint.object.clock, dots.actorId) === 0) return;
+    if (this.options.core.mustRenew(dots.issued)) dots.renew();
+  }
+
+  /** Refuses a request from a node that has an older ring than this node, and sends that node the newer ring. */
+  #misplaced({ epoch, from }: ReplicaRequest): { code: "wrong-epoch"; epoch: number } | null {
+    if (epoch >= this.#ring.epoch) return null;
+    if (from !== this.options.node) {
+      this.context.ref<RingManagerProtocol>("ring_manager").tell("sendRing", { node: from });
+    }
+    return { code: "wrong-epoch", epoch: this.#ring.epoch };
+  }
+
+  get #ring(): Ring {
+    return this.options.current().ring;
+  }
+
+  get #isLeaving(): boolean {
+    return this.#ring.change?.leaving === this.options.node;
+  }
+
+  /**
+   * Whether the store must refuse reads and writes for now, because this node may run on an old copy of its data
+   * directory. Old hints could bring back deleted values.
+   */
+  get #isBarred(): boolean {
+    return !this.options.trust.now.mayTake;
+  }
+
+  async #onKeep(body: Keep): Promise<void> {
+    const { target, partition, key, object } = body;
+    const { collection, core } = this.options;
+    const refusal = this.#misplaced(body) ??
+      (core.isStale(body.stamp, collection.closed) ? { code: "collected" } : null) ??
+      (this.#isBarred || this.#isLeaving ? { code: "unavailable" } : null);
+    const incoming = this.#objects.accept(body, refusal);
+    if (incoming === null) return;
+    const refuse = (code: WriteRefusal, definite = true) =>
+      this.#objects.answerWrite(body, { ok: false, code, definite });
+    const found = await this.#find(target, key);
+    if (found === UNREADABLE) return refuse("unreadable");
+    // If the stored hint is too old to be delivered, do not merge into it: the new write would be discarded with it.
+    const kept = found?.isOutdated ? null : found;
+    const merged = kept === null || equalBytes(kept.bytes, object)
+      ? object
+      : encodeObject(merge(kept.object, incoming));
+    const isHeld = kept !== null && equalBytes(kept.bytes, merged);
+    if (isHeld && this.#objects.groups.join(body)) return;
+    const stamp = Math.min(body.stamp, kept?.stamp ?? Infinity);
+    const code = this.#put({ target, partition, key, stamp, object: merged }, found, body);
+    if (code !== null) refuse(code, !isHeld);
+    else if (found?.isOutdated) this.#onForgotten(found);
+  }
+
+  /** Stores a hint, which replaces the hint `before`. Returns the reason for a refusal, or null on success. */
+  #put(
+    hint: HintRecord & { readonly key: Uint8Array },
+    before: Kept | null,
+    waiter: Waiter,
+  ): WriteRefusal | null {
+    const { tally } = this.#hints;
+    const { target, key, object } = hint;
+    if (tally === null) return "unavailable";
+    const record = encodeHint(hint);
+    const addedBytes = before === null ? key.length + record.length : object.length - before.bytes.length;
+    const room = { targetBytes: tally.bytesOf(target), totalBytes: tally.bytes, addedBytes };
+    if (!this.options.core.hasRoom(room)) {
+      this.#counts.refused++;
+      return "hints-full";
+    }
+    const slot = tally.claim(target);
+    const refusal = this.#objects.groups.write(slot, key, record, waiter);
+    if (refusal !== null) return refusal;
+    tally.add(target, slot, before === null ? 1 : 0, addedBytes);
+    this.#counts.taken++;
+    return null;
+  }
+
+  /** Returns null if there is no hint. A damaged hint is removed and counts as missing. */
+  async #find(
+    target: NodeId,
+    key: Uint8Array,
+    slot = this.#hints.tally?.slotOf(target),
+  ): Promise<Kept | null | typeof UNREADABLE> {
+    const hint = await this.#hints.read(target, key, slot);
+    if (hint === null || hint === UNREADABLE) return hint;
+    const { stamp, object: bytes } = hint;
+    const isOutdated = this.options.core.isStale(stamp, this.options.collection.sealed);
+    const object = this.#validate({ ...hint, key });
+    if (object !== null) return { object, bytes, stamp, isOutdated };
+    return slot === undefined ? null : await this.#hints.drop(slot, key, INVALID);
+  }
+
+  /** Returns the object of a stored hint. Returns null if the hint is not valid, so that no node would accept it. */
+  #validate({ key, partition, stamp, object }: Hint): StoredObject | null {
+    const isValid = partition === partitionOf(key, this.#ring.partitions) && Number.isSafeInteger(stamp);
+    return isValid ? this.#objects.decode(object) : null;
+  }
+
+  /** Returns hints to deliver. Removes invalid hints: they would crash the handoff, or block the hints after them. */
+  async #onPage(target: NodeId, after: Uint8Array | null): Promise<HintPage> {
+    const slot = this.#hints.tally?.slotOf(target);
+    const page = await this.#hints.page(target, after);
+    const hints: Hint[] = [];
+    for (const hint of page.hints) {
+      if (this.#validate(hint) !== null) hints.push(hint);
+      else if (slot !== undefined) await this.#hints.drop(slot, hint.key, INVALID);
+    }
+    return { hints, next: page.next };
+  }
+
+  /** Merges the hints for a key, whatever their target is. Returns null if there are none. */
+  async #findAll(key: Uint8Array): Promise<Kept | null | typeof UNREADABLE> {
+    if (this.#hints.tally === null) return UNREADABLE;
+    let found: Kept | null = null;
+    for (const { target, slot } of this.#hints.tally.slots()) {
+      const kept = await this.#find(target, key, slot);
+      if (kept === UNREADABLE) return UNREADABLE;
+      if (kept?.isOutdated) this.#onForgotten(kept);
+      if (kept === null || kept.isOutdated) continue;
+      if (found === null) found = kept;
+      else if (!equalBytes(found.bytes, kept.bytes)) {
+        const object = merge(found.object, kept.object);
+        const stamp = Math.min(found.stamp, kept.stamp);
+        found = { object, bytes: encodeObject(object), stamp, isOutdated: false };
+      }
+    }
+    return found;
+  }
+
+  async #onRead(read: ReplicaRead): Promise<void> {
+    if (this.context.environment.clock.now() >= read.deadline) return;
+    const misplaced = this.#misplaced(read);
+    if (misplaced !== null) return this.#objects.answerRead(read, { ok: false, ...misplaced });
+    // Refuse the read after a failed disk write: the engine might return hints that are not on disk.
+    const isUnfit = this.#objects.groups.isPoisoned || this.#isBarred;
+    const found = isUnfit ? UNREADABLE : await this.#findAll(read.key);
+    if (found === UNREADABLE) return this.#objects.answerRead(read, { ok: false, code: "unreadable" });
+    const { announced } = this.options.collection;
+    const object = found?.bytes ?? null;
+    this.#objects.answerRead(read, { ok: true, object, stamp: found?.stamp ?? announced });
+  }
+
+  async #onCreateVersion(body: HintedVersionRequest): Promise<void> {
+    const { target } = body;
+    // The stamp is the tombstone collection round in which an object's oldest data was read or created. The new object
+    // includes the key's stored hints, so it takes their stamp if that is lower.
+    let stamp = this.options.collection.announced;
+    const found = await this.#find(target, body.key);
+    const before = found === UNREADABLE ? null : found;
+    const held = await this.#findAll(body.key);
+    if (held !== UNREADABLE) stamp = Math.min(stamp, held?.stamp ?? Infinity);
+    await this.#creator.create(body, {
+      stamp: () => stamp,
+      read: () => held === UNREADABLE ? held : held?.bytes ?? null,
+      write: ({ partition, key }, { record: object }, waiter) =>
+        this.#put({ target, partition, key, stamp, object }, before, waiter),
+    });
+  }
+}

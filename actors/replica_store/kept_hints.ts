@@ -1,0 +1,198 @@
+/** Reads, counts and deletes the hints in the hint store's storage engine, and removes damaged hints. */
+
+import {
+  type Change,
+  type Engine,
+  type EngineError,
+  type Entry,
+  isDamage,
+} from "../../storage/engine/engine.ts";
+import type { Log } from "../../storage/env/environment.ts";
+import { equalBytes } from "../../storage/util/bytes.ts";
+import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
+import { decodeHint, type HintRecord } from "./hint_record.ts";
+import { HintTally } from "./hint_usage.ts";
+import type { Hint, HintPage } from "../messages/handoff_protocol.ts";
+
+/** The maximum number of hints, and their maximum total size, in one batch that is read for delivery. */
+const PAGE = { limit: 64, limitBytes: 512 * 1024 };
+const COUNT_PAGE = { limit: 1_000, limitBytes: 1024 * 1024 };
+
+export const UNREADABLE = "unreadable";
+
+export class KeptHints {
+  /** The number and size of the hints for each target node. Null if counting failed: then no new hints are accepted. */
+  tally: HintTally | null = null;
+  damaged = 0;
+  #isDamaged = false;
+  /** Whether the hint counts in `tally` still include deleted hints, because their deletion is not durable yet. */
+  #isBehind = false;
+
+  constructor(readonly engine: Engine, readonly log: Log, readonly onDamaged: () => void) {}
+
+  /** Counts the hints. The caller makes sure that no hint is stored or deleted meanwhile. */
+  async count(): Promise<void> {
+    const tally = new HintTally();
+    try {
+      for await (const { slot, entries } of this.#pages()) {
+        for (const { key, record } of entries) {
+          const hint = decodeHint(record);
+          if (hint !== null) tally.add(hint.target, slot, 1, key.length + record.length);
+        }
+      }
+      this.tally = tally;
+    } catch (error) {
+      this.tally = null;
+      this.log.warn("hints cannot be counted now, so none are accepted", { error: String(error) });
+    }
+  }
+
+  /** Makes earlier deletions durable, and counts the hints again. */
+  async catchUp(): Promise<void> {
+    if (!this.#isBehind) return;
+    try {
+      await this.engine.sync();
+    } catch {
+      return; // the disk is still full, or the engine needs a restart
+    }
+    this.#isBehind = false;
+    await this.count();
+  }
+
+  /** Whether `isOne` is true for any hint. Also returns true if the hints were not counted, or cannot be read. */
+  async hasAny(isOne: (hint: HintRecord) => boolean): Promise<boolean> {
+    if (this.tally === null) return true;
+    try {
+      await this.engine.sync(); // makes deletions durable, so that a crash cannot undo them
+      for await (const { entries } of this.#pages()) {
+        for (const { record } of entries) {
+          const hint = decodeHint(record);
+          if (hint !== null && isOne(hint)) return true;
+        }
+      }
+      return false;
+    } catch {
+      return true;
+    }
+  }
+
+  async *#pages(): AsyncGenerator<{ readonly slot: number; readonly entries: readonly Entry[] }> {
+    for (const slot of this.engine.partitions()) {
+      let after: Uint8Array | undefined;
+      for (let done = false; !done;) {
+        const page = await this.#scan(slot, after, COUNT_PAGE);
+        yield { slot, entries: page.entries };
+        after = page.entries.at(-1)?.key;
+        done = page.done || after === undefined;
+      }
+    }
+  }
+
+  #scan(slot: number, after: Uint8Array | undefined, limits: typeof COUNT_PAGE) {
+    const onDamaged = (error: EngineError) => this.#note(error);
+    return this.engine.scan({ partition: slot, ...(after && { after }), ...limits, onDamaged });
+  }
+
+  async read(
+    target: NodeId,
+    key: Uint8Array,
+    slot = this.tally?.slotOf(target),
+  ): Promise<HintRecord | null | typeof UNREADABLE> {
+    if (slot === undefined) return this.tally === null ? UNREADABLE : null;
+    try {
+      const record = await this.engine.get(slot, key);
+      if (record === null) return null;
+      const hint = decodeHint(record);
+      if (hint === null) return await this.drop(slot, key, "it is not a hint");
+      return hint.target === target ? hint : null; // after damage, the slot may have hints for other targets
+    } catch (error) {
+      if (isDamage(error)) return await this.drop(slot, key, error);
+      this.log.warn("a hint could not be read", { error: String(error) });
+      return UNREADABLE;
+    }
+  }
+
+  /** Removes a damaged hint. Returns null, because the hint no longer exists. */
+  async drop(slot: number, key: Uint8Array, why: unknown): Promise<null> {
+    this.#note(why);
+    try {
+      await this.engine.write([{ partition: slot, key, record: null }]);
+    } catch (error) {
+      this.log.warn("a damaged hint could not be removed", { error: String(error) });
+    }
+    await this.count();
+    return null;
+  }
+
+  #note(why: unknown): void {
+    this.damaged++;
+    const message = "a hint is damaged, and its write is lost at this node";
+    if (!this.#isDamaged) this.log.error(message, { why: String(why) });
+    this.#isDamaged = true;
+    this.onDamaged();
+  }
+
+  /**
+   * Rewrites damaged files. Deleted or replaced hints may then reappear, so the caller must count the hints again.
+   *
+   * @throws {EngineError} rejects when the files cannot be rewritten now
+   */
+  async mend(): Promise<void> {
+    await this.engine.mend?.(() => Promise.resolve(true));
+    this.#isDamaged = false;
+  }
+
+  async page(target: NodeId, after: Uint8Array | null): Promise<HintPage> {
+    const slot = this.tally?.slotOf(target);
+    if (slot === undefined) return { hints: [], next: null };
+    try {
+      const { entries, done } = await this.#scan(slot, after ?? undefined, PAGE);
+      const hints = entries.flatMap(({ key, record }): Hint[] => {
+        const hint = decodeHint(record);
+        if (hint?.target !== target) return [];
+        const { partition, object, stamp } = hint;
+        return [{ key, partition, object, stamp }];
+      });
+      return { hints, next: done ? null : entries.at(-1)?.key ?? null };
+    } catch (error) {
+      this.log.warn("hints could not be read", { error: String(error) });
+      return { hints: [], next: null };
+    }
+  }
+
+  /** Deletes these hints, except those that were changed after they were read. Returns how many were deleted. */
+  async discard(target: NodeId, hints: readonly Hint[]): Promise<number> {
+    const { tally } = this;
+    const slot = tally?.slotOf(target);
+    if (tally === null || slot === undefined) return 0;
+    const changes: Change[] = [];
+    let bytes = 0;
+    for (const { key, object } of hints) {
+      const record = await this.#record(slot, key);
+      const hint = record && decodeHint(record);
+      if (record === null || hint === null || !equalBytes(hint.object, object)) continue;
+      changes.push({ partition: slot, key, record: null });
+      bytes += key.length + record.length;
+    }
+    if (changes.length === 0) return 0;
+    try {
+      const onDurable = () => tally.add(target, slot, -changes.length, -bytes);
+      this.engine.write(changes).then(onDurable, (error) => {
+        this.#isBehind = true;
+        this.log.warn("the removal of delivered hints is not durable yet", { error: String(error) });
+      });
+      return changes.length;
+    } catch (error) {
+      this.log.warn("delivered hints could not be removed", { error: String(error) });
+      return 0;
+    }
+  }
+
+  async #record(slot: number, key: Uint8Array): Promise<EncodedObject | null> {
+    try {
+      return await this.engine.get(slot, key);
+    } catch {
+      return null; // the hint stays, and is delivered again later
+    }
+  }
+}

@@ -1,0 +1,104 @@
+import type { Environment } from "../../storage/env/environment.ts";
+import type { Node, NodeOptions } from "../../net/server/node.ts";
+import { defaulted, type Flags, toggled, type Values } from "./flags.ts";
+import * as kind from "./kinds.ts";
+import type { NodeClient } from "./node_client.ts";
+import { type Paint, paint } from "./paint.ts";
+import type { Terminal } from "./terminal.ts";
+
+export const EXIT = {
+  done: 0,
+  /** Any failure that has no exit code of its own. */
+  failed: 1,
+  /** The command line or the configuration is wrong. */
+  usage: 2,
+  notFound: 3,
+  /** The key has several values (siblings), but the user asked for a single value. */
+  siblings: 4,
+  /** Too few replicas answered, or they did not answer in time. */
+  quorum: 5,
+  connect: 6,
+} as const;
+
+export type RunningNode = Pick<Node, "endpoint" | "terminated" | "stop" | "renew">;
+
+export interface Context {
+  readonly terminal: Terminal;
+  /**
+   * Connect to a node at one of these addresses (`host:port`). If `zone` is given, prefer a member in this zone. Give
+   * the `clusterId` with addresses that a node has reported, because nodes of another cluster may answer there.
+   */
+  connect(addresses: string | string[], zone?: string, clusterId?: string): Promise<NodeClient>;
+  startNode(options: NodeOptions): Promise<RunningNode>;
+  /** The disk, the clock and other parts of this machine, for commands that work on the files of a stopped node. */
+  environment(): Promise<Environment>;
+}
+
+export interface Command<F extends Flags = Flags> {
+  /** The name that the user types: one or two words. */
+  readonly name: string;
+  readonly summary: string;
+  readonly details?: string;
+  /** Example command lines, without the leading `denamo`. */
+  readonly examples: readonly string[];
+  readonly flags: F;
+  /** The positional arguments, as help shows them: `PATH` is required, `[COMMAND]` is optional. Default: none. */
+  readonly words?: readonly string[];
+  /** Groups of flags that cannot be used together. */
+  readonly rivals?: readonly (readonly string[])[];
+  /** Run the command. Returns the exit code; undefined means {@link EXIT}.done. */
+  run(values: Values<F>, context: Context, words: readonly string[]): Promise<number | void> | number | void;
+}
+
+/** Returns the command unchanged. TypeScript uses this call to derive the types of the flags' values. */
+export function command<const F extends Flags>(definition: Command<F>): Command<F> {
+  return definition;
+}
+
+export const WHERE = {
+  port: defaulted(kind.port, 3001, "The node's port", "p"),
+  host: defaulted(kind.host, "127.0.0.1", "The node's host"),
+};
+
+export const JSON_FLAG = { json: toggled("Print JSON, also on a terminal") };
+
+/** An error that ends a command. The user sees the name of the command and the message, but no stack trace. */
+export class CommandError extends Error {
+  /** @param cause the error message, or an error whose message is used */
+  constructor(cause: unknown, readonly exitCode: number = EXIT.failed) {
+    super(reasonOf(cause));
+  }
+}
+
+export function reasonOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}
+
+/** Whether to print JSON: the user asks for it, or standard output is not a terminal. */
+export function wantsJson(flags: { readonly json: boolean }, { terminal }: Context): boolean {
+  return flags.json || !terminal.interactive;
+}
+
+/** Print a result: as JSON if {@link wantsJson} returns true, and otherwise as the text that `inWords` returns. */
+export function show<T>(
+  flags: { readonly json: boolean },
+  context: Context,
+  result: T,
+  inWords: (result: T, paint: Paint) => string,
+): void {
+  if (wantsJson(flags, context)) answer(context, result);
+  else context.terminal.out(inWords(result, paint(context.terminal.coloured)));
+}
+
+export function answer(context: Context, value: unknown): void {
+  context.terminal.out(JSON.stringify(value) + "\n");
+}
+
+/** Like `T`, but properties that may be undefined are optional. */
+type Given<T> =
+  & { [K in keyof T as undefined extends T[K] ? never : K]: T[K] }
+  & { [K in keyof T as undefined extends T[K] ? K : never]?: Exclude<T[K], undefined> };
+
+export function given<T extends object>(object: T): Given<T> {
+  return Object.fromEntries(Object.entries(object).filter(([, value]) => value !== undefined)) as Given<T>;
+}

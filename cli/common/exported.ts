@@ -1,0 +1,85 @@
+/**
+ * The file format for exporting a cluster's data. Each line is a JSON object with a key and all its values:
+ *
+ *     {"key":"user:1","values":[{"value":"ann"}]}
+ *     {"key":"session:7","values":[{"value":"old","expiresMs":1767225600000},{"value_base64":"/wA="}]}
+ *     {"key":"cart:7","type":"hash","item":"book","values":[{"value":"2"}]}
+ *
+ * A key, item or value that is not UTF-8 is in `key_base64`, `item_base64` or `value_base64`. `expiresMs` is the time
+ * at which a value expires, in milliseconds since 1970. A key can have items, which are named values: each item has a
+ * line of its own, with its type. The values are in the order in which they were written, so that the youngest one is
+ * still the youngest after an import. `{"deleted":true}` among the values is a delete that did not know the values
+ * before it. They still exist, but Redis clients do not see them.
+ */
+
+import { LIMITS } from "../../storage/util/limits.ts";
+import { ITEM_TYPES, type ItemType } from "../../actors/dynamo/object/stored_key.ts";
+import { exact, flag, integer, list, oneOf, optional, shape, text } from "../../storage/util/shape.ts";
+import type { GetResult } from "../../net/client/found.ts";
+import { readShownBytes, shownBytes } from "../../storage/util/shown_bytes.ts";
+
+export interface ExportedName {
+  readonly key: Uint8Array;
+  readonly item?: { readonly type: ItemType; readonly name: Uint8Array };
+}
+
+export type ExportedKey = ReturnType<typeof readLine>;
+
+/** Formats a key or an item, with its values, as one JSON line of an export file. Adds no line break. */
+export function lineOf(
+  { key, item }: ExportedName,
+  { values, expiresMs, writtenMs, contentTypes, deletedMs }: GetResult,
+): string {
+  // Of values with the same write time, readers get the first. So it comes last here.
+  const order = values.map((_, at) => at).sort((a, b) => writtenMs[a]! - writtenMs[b]! || b - a);
+  const shown: object[] = order.map((at) => ({
+    ...shownBytes("value", values[at]!),
+    ...(expiresMs[at] !== null && { expiresMs: expiresMs[at] }),
+    ...(contentTypes[at] !== null && { contentType: contentTypes[at] }),
+  }));
+  const hidden = writtenMs.filter((ms) => deletedMs !== null && ms < deletedMs).length;
+  if (hidden > 0) shown.splice(hidden, 0, { deleted: true });
+  const shownItem = item && { type: item.type, ...shownBytes("item", item.name) };
+  return JSON.stringify({ ...shownBytes("key", key), ...shownItem, values: shown });
+}
+
+const anyText = text(LIMITS.messageBytes);
+const VALUE = exact({
+  value: optional(anyText),
+  value_base64: optional(anyText),
+  expiresMs: optional(integer(1)),
+  contentType: optional(text(255, 1)),
+  deleted: optional(flag),
+});
+const LINE = exact({
+  key: optional(anyText),
+  key_base64: optional(anyText),
+  type: optional(oneOf(...Object.keys(ITEM_TYPES) as ItemType[])),
+  item: optional(anyText),
+  item_base64: optional(anyText),
+  values: list(VALUE, LIMITS.importedSiblings),
+});
+
+/** Reads a line that {@link lineOf} has made. A null `value` is a delete. Throws an error that says what is wrong. */
+export function readLine(line: string) {
+  const fields = shape(LINE, JSON.parse(line));
+  const values = fields.values.map(({ deleted = false, ...one }) => {
+    if (deleted && Object.values(one).some((field) => field !== undefined)) {
+      throw new Error("a delete has no other field");
+    }
+    const { expiresMs = null, contentType = null } = one;
+    return { value: deleted ? null : bytesOf("value", one), expiresMs, contentType };
+  });
+  const { type } = fields;
+  if (type === undefined && (fields.item ?? fields.item_base64) !== undefined) {
+    throw new Error('an item needs a "type"');
+  }
+  const item = type && { type, name: bytesOf("item", fields) };
+  return { key: bytesOf("key", fields), ...(item && { item }), values };
+}
+
+function bytesOf(name: string, fields: Readonly<Record<string, unknown>>): Uint8Array {
+  const bytes = readShownBytes(name, fields);
+  if (bytes === null) throw new Error(`expected either "${name}" with text, or "${name}_base64" with base64`);
+  return bytes;
+}

@@ -1,0 +1,142 @@
+/** Parses command lines, and describes their flags. Each command has a table of its flags. Other flags are refused. */
+
+import { didYouMean } from "../../storage/util/suggest.ts";
+import { boolean, type Kind } from "./kinds.ts";
+
+export interface Flag<T> {
+  readonly kind: Kind<T>;
+  readonly short?: string | undefined;
+  readonly help: string;
+  /** The text that help shows as the default. */
+  readonly shown?: string;
+  /** Holds the default value, which is used if the flag is not given. Null if the flag is required. */
+  readonly absent: { readonly value: T } | null;
+}
+
+export type Flags = Readonly<Record<string, Flag<unknown>>>;
+
+export type Values<F extends Flags> = {
+  readonly [K in keyof F]: F[K] extends Flag<infer T> ? T : never;
+};
+
+export function required<T>(kind: Kind<T>, help: string, short?: string): Flag<T> {
+  return { kind, help, absent: null, short };
+}
+
+export function optional<T>(kind: Kind<T>, help: string, short?: string): Flag<T | undefined> {
+  return { kind, help, absent: { value: undefined }, short };
+}
+
+export function defaulted<T>(kind: Kind<T>, value: T, help: string, short?: string): Flag<T> {
+  return { kind, help, shown: String(value), absent: { value }, short };
+}
+
+/** A flag without a value. It is true if it is given. */
+export function toggled(help: string): Flag<boolean> {
+  return { kind: { ...boolean, expected: "no value", placeholder: "" }, help, absent: { value: false } };
+}
+
+/** The parsed command line, or a message about what is wrong with it. */
+export type Parsed<F extends Flags> =
+  | { readonly ok: true; readonly values: Values<F>; readonly words: readonly string[] }
+  | { readonly ok: false; readonly problem: string };
+
+/** Parse a command line. The field `words` of the result has the positional arguments. */
+export function parseFlags<F extends Flags>(line: readonly string[], flags: F): Parsed<F> {
+  const read = readLine(line, flags);
+  if (typeof read === "string") return { ok: false, problem: read };
+  const values: Record<string, unknown> = {};
+  for (const [name, flag] of Object.entries(flags)) {
+    const text = read.given.get(name);
+    const value = text === undefined ? flag.absent?.value : flag.kind.fromText(text);
+    if (text === undefined && flag.absent === null) {
+      return { ok: false, problem: `${spelled(name, flag)} is missing: ${flag.help}` };
+    }
+    if (text !== undefined && value === undefined) {
+      const problem = `${spelled(name, flag)}: expected ${flag.kind.expected}, not "${text}"`;
+      return { ok: false, problem: problem + (flag.kind.hint?.(text) ?? "") };
+    }
+    values[name] = value;
+  }
+  return { ok: true, values: values as Values<F>, words: read.words };
+}
+
+export function isHelp(word: string): boolean {
+  return word === "--help" || word === "-h";
+}
+
+/** Whether a command line asks for help. `--help` is not a request for help if it is the value of another flag. */
+export function asksForHelp(line: readonly string[], flags: Flags): boolean {
+  const spellings = Object.entries(flags)
+    .filter(([, flag]) => !takesNoValue(flag))
+    .flatMap(([name, { short }]) => [`--${name}`, `-${short}`]);
+  const end = line.indexOf("--");
+  return line.slice(0, end < 0 ? undefined : end)
+    .some((word, index, all) => isHelp(word) && !spellings.includes(all[index - 1] ?? ""));
+}
+
+/** Split a command line into flag values and positional arguments. Returns an error message if the line is invalid. */
+function readLine(line: readonly string[], flags: Flags) {
+  const bySpelling = new Map<string, string>();
+  for (const [name, { short }] of Object.entries(flags)) {
+    bySpelling.set(`--${name}`, name);
+    if (short !== undefined) bySpelling.set(`-${short}`, name);
+  }
+  const given = new Map<string, string>();
+  const words: string[] = [];
+  for (let index = 0; index < line.length; index++) {
+    const token = line[index]!;
+    if (token === "--") return { given, words: [...words, ...line.slice(index + 1)] };
+    const [spelling, attached] = split(token, bySpelling);
+    const name = bySpelling.get(spelling);
+    if (name === undefined) {
+      const known = Object.keys(flags).map((flag) => `--${flag}`);
+      if (/^-./.test(token)) return `unknown flag ${spelling}${didYouMean(spelling, known)}`;
+      words.push(token);
+      continue;
+    }
+    const flag = flags[name]!;
+    if (takesNoValue(flag)) {
+      if (attached !== undefined) return `${spelling} takes no value`;
+      given.set(name, "true");
+      continue;
+    }
+    const value = attached ?? line[++index];
+    if (value === undefined || (attached === undefined && (bySpelling.has(value) || isHelp(value)))) {
+      const hint = value === undefined ? "" : ` (write ${spelling}=${value} if that is the value)`;
+      return `${spelling} needs a value: expected ${flag.kind.expected}${hint}`;
+    }
+    if (given.has(name)) return `${spelled(name, flag)} is given twice`;
+    given.set(name, value);
+  }
+  return { given, words };
+}
+
+/** Split `--name=value`, `-n=value` or `-nvalue` into the flag and its value. */
+function split(token: string, known: ReadonlyMap<string, string>): [string, string | undefined] {
+  const equals = token.indexOf("=");
+  if (token.startsWith("-") && equals > 0) return [token.slice(0, equals), token.slice(equals + 1)];
+  if (/^-[a-z]./i.test(token) && known.has(token.slice(0, 2))) return [token.slice(0, 2), token.slice(2)];
+  return [token, undefined];
+}
+
+function takesNoValue(flag: Flag<unknown>): boolean {
+  return flag.kind.placeholder === "";
+}
+
+/** A flag as errors show it: `-p, --port`. */
+function spelled(name: string, flag: Flag<unknown>): string {
+  return flag.short === undefined ? `--${name}` : `-${flag.short}, --${name}`;
+}
+
+export function describeFlags(flags: Flags): string {
+  const rows = Object.entries(flags).map(([name, flag]) => {
+    const short = flag.short === undefined ? "    " : `-${flag.short}, `;
+    const value = takesNoValue(flag) ? "" : ` ${flag.kind.placeholder}`;
+    const help = flag.shown === undefined ? flag.help : `${flag.help} (default ${flag.shown})`;
+    return [`  ${short}--${name}${value}`, help] as const;
+  });
+  const width = Math.min(34, Math.max(0, ...rows.map(([left]) => left.length)));
+  const padded = (left: string) => left.length > width ? `${left}\n${" ".repeat(width)}` : left.padEnd(width);
+  return rows.map(([left, help]) => `${padded(left)}  ${help}`).join("\n");
+}

@@ -1,0 +1,124 @@
+/**
+ * Reads secrets and certificates from files or environment variables. They are never given on the command line, because
+ * all local users can see it.
+ */
+
+import { LIMITS } from "../../storage/util/limits.ts";
+import type { Log } from "../../storage/env/environment.ts";
+import { record, shape, text } from "../../storage/util/shape.ts";
+import type { ConnectOptions } from "../../net/client/client_options.ts";
+import { DenamoError } from "../../net/client/errors.ts";
+import { definitely } from "../../actors/messages/coordinator_protocol.ts";
+import type { NodeOptions } from "../../net/server/node.ts";
+import { given, reasonOf, type RunningNode } from "./command.ts";
+import { bareText, type Config, SECRET_VARIABLE, USER_VARIABLE, variableName } from "./config.ts";
+import { NOT_ASKED } from "./node_client.ts";
+import type { Terminal } from "./terminal.ts";
+
+/** Matches a text that is probably a secret, and not the name of a file. */
+const SECRET = new RegExp(`^[\\w+=-]{${LIMITS.secretChars},}$`);
+
+const LOOK_MS = 2_000;
+
+const string = text(65_536, 1);
+
+export type NodeKeys = Pick<NodeOptions, "secrets" | "http" | "resp">;
+
+/**
+ * Read the cluster's secrets from `DENAMO_SECRET`, or from the file `path`. There are two secrets while the cluster
+ * changes from one to the other. This process uses the first one when it connects to a node.
+ */
+export function secretsFrom(terminal: Terminal, path: string | undefined): string[] {
+  const given = bareText(terminal.variables()[SECRET_VARIABLE] ?? "");
+  if (given === "" && (path === undefined || path === "")) return [];
+  if (given === "" && SECRET.test(path!) && !terminal.hasFile(path!)) {
+    const why = "this looks like the secret itself, so it is not shown";
+    throw new Error(`secret.path: expected the name of a file; ${why}`);
+  }
+  const secrets = (given || terminal.readSecret(path!)).split(/\s+/).filter((secret) => secret !== "");
+  if (secrets.length === 0 || secrets.some((secret) => secret.length < LIMITS.secretChars)) {
+    const source = given === "" ? path : SECRET_VARIABLE;
+    throw new Error(`${source}: expected a secret of at least ${LIMITS.secretChars} characters`);
+  }
+  return secrets;
+}
+
+/** Returns the user's credentials from the environment variables. If none are set, returns the cluster's secrets. */
+export function connectOptionsFrom(terminal: Terminal, addresses: string | string[]): ConnectOptions {
+  const variable = (name: string) => bareText(terminal.variables()[name] ?? "");
+  const [user, path] = [variable(USER_VARIABLE), variable(`${USER_VARIABLE}_PATH`)];
+  try {
+    if (user !== "") return readUser(user, USER_VARIABLE);
+    if (path !== "") return readUser(terminal.readSecret(path), path);
+    return { secrets: secretsFrom(terminal, variable(variableName("secret.path"))) };
+  } catch (error) {
+    throw new DenamoError(definitely("connect", `${reasonOf(error)}; ${addresses} ${NOT_ASKED}`));
+  }
+}
+
+function readUser(content: string, source: string): ConnectOptions {
+  try {
+    return shape(record({ user: string, password: string, authority: string }), JSON.parse(content));
+  } catch {
+    // Do not include the parser's error message: it may show a part of the password.
+    throw new Error(`${source}: expected a file that "denamo user add" has written`);
+  }
+}
+
+/** Read the node's secrets and certificates. Throws if a file is unreadable, or other users can read a secret. */
+export function nodeKeysFrom(terminal: Terminal, config: Config): NodeKeys {
+  const secrets = secretsFrom(terminal, config["secret.path"]);
+  const { "http.port": httpPort, "resp.port": respPort } = config;
+  if (httpPort === undefined && respPort === undefined) return { secrets };
+  const { "http.certificate": certificate, "http.key": key, "http.authority": authority } = config;
+  const files = {
+    certificate: certificate && terminal.readFile(certificate),
+    key: key && terminal.readSecret(key),
+  };
+  const http = httpPort === undefined ? undefined : given({
+    port: httpPort,
+    host: config["http.host"],
+    url: config["http.url"],
+    ...files,
+    authority: authority && terminal.readFile(authority),
+  });
+  const resp = respPort === undefined
+    ? undefined
+    : given({ port: respPort, host: config["resp.host"], plaintext: config["resp.plaintext"], ...files });
+  return given({ secrets, http, resp });
+}
+
+/**
+ * Poll the secret and certificate files, and give changed contents to the node. A change is applied only after two
+ * consecutive reads return the same contents, because a single read may see a half-written file.
+ */
+export function followKeys(
+  node: RunningNode,
+  first: NodeKeys,
+  read: () => NodeKeys,
+  log: Pick<Log, "info" | "warn">,
+) {
+  let used = JSON.stringify(first);
+  let lastRead = used;
+  let complaint = "";
+  const look = async () => {
+    try {
+      const keys = read();
+      const text = JSON.stringify(keys);
+      if (text !== used && text === lastRead) {
+        await node.renew(keys);
+        used = text;
+        log.info("this node now uses the new secrets and certificates");
+      }
+      lastRead = text;
+      complaint = "";
+    } catch (error) {
+      const problem = reasonOf(error);
+      if (problem !== complaint) log.warn("this node keeps the old secrets and certificates", { problem });
+      complaint = problem;
+    }
+    timer = setTimeout(look, LOOK_MS);
+  };
+  let timer = setTimeout(look, LOOK_MS);
+  return () => clearTimeout(timer);
+}

@@ -1,0 +1,187 @@
+import { type Context, reasonOf } from "./command.ts";
+import type { Paint } from "./paint.ts";
+
+/** The permissions that denamo needs from Deno. Only the commands `cluster` and `demo` need `run`, to start nodes. */
+export const PERMISSIONS: readonly string[] =
+  "--no-prompt --allow-net --allow-read --allow-write --allow-env --allow-run --allow-sys=statfs".split(" ");
+
+/** Enlarges the young generation of V8's heap. This makes writes cheaper in CPU time, but uses more memory. */
+export const V8_FLAGS = "--v8-flags=--min-semi-space-size=64,--max-semi-space-size=64";
+
+/** Time limit for a new node to serve requests, and then for all nodes to see each other. */
+const PATIENCE_MS = 60_000;
+
+export interface LocalNodeOptions {
+  readonly name: string;
+  readonly port: number;
+  readonly directory: string;
+  readonly flags?: readonly string[];
+  /** Flags for Deno, if denamo is run from source. */
+  readonly runtimeFlags?: readonly string[];
+  readonly onLine: (line: string) => void;
+}
+
+/** A `denamo server` in a separate process. It stops when this process ends, even if this process is killed. */
+export class LocalNode {
+  readonly name: string;
+  readonly address: string;
+  /** Resolves to the exit code when the process has ended. */
+  readonly ended: Promise<number>;
+  isRunning = true;
+  /** The last message of `denamo server` that is not a log line. If the node has failed, it says why. */
+  lastMessage = "see its log above";
+  readonly #process: Deno.ChildProcess;
+  #isServing = false;
+
+  /** Start the process. Call {@link LocalNode.ready} to wait until the node serves requests. */
+  constructor(options: LocalNodeOptions) {
+    this.name = options.name;
+    this.address = `127.0.0.1:${options.port}`;
+    const where = ["--port", `${options.port}`, "--storage-path", options.directory, "--storage-reserve=0"];
+    // A compiled denamo binary spawns itself as the node. When run from source, it spawns `deno run main.ts`.
+    const main = new URL("../main.ts", import.meta.url).href;
+    const run = ["run", "--quiet", V8_FLAGS, ...options.runtimeFlags ?? [], ...PERMISSIONS, main];
+    const leading = Deno.build.standalone ? [] : run;
+    this.#process = new Deno.Command(Deno.execPath(), {
+      args: [...leading, "server", "--stop-with-input", ...where, ...options.flags ?? []],
+      stdin: "piped",
+      stdout: "piped",
+      stderr: "piped",
+    }).spawn();
+    const output = Promise.all([
+      eachLine(this.#process.stdout, (line) => {
+        this.#isServing ||= line.startsWith("denamo: serving on ");
+        options.onLine(line);
+      }),
+      eachLine(this.#process.stderr, (line) => {
+        this.lastMessage = /^denamo server: (.*)/.exec(line)?.[1] ?? this.lastMessage;
+        options.onLine(line);
+      }),
+    ]);
+    this.ended = this.#process.status.then(async ({ code }) => {
+      this.isRunning = false;
+      await output;
+      await this.#process.stdin.close().catch(() => {}); // the pipe may be broken already
+      return code;
+    });
+  }
+
+  /** Resolves when the node prints that it is serving. An open port would prove nothing: another program may own it. */
+  async ready(): Promise<void> {
+    const deadline = performance.now() + PATIENCE_MS;
+    while (!this.#isServing) {
+      if (!this.isRunning) {
+        throw new Error(`${this.name} ended with code ${await this.ended}; see its log above`);
+      }
+      if (performance.now() > deadline) throw new Error(`${this.name} does not answer at ${this.address}`);
+      await sleep(50);
+    }
+  }
+
+  async kill(): Promise<void> {
+    if (this.isRunning) this.#process.kill("SIGKILL");
+    await this.ended;
+  }
+
+  /** Stop the process with SIGTERM. If it still runs after ten seconds, end it with SIGKILL. */
+  async stop(): Promise<void> {
+    if (this.isRunning) this.#process.kill("SIGTERM");
+    const timer = setTimeout(() => this.isRunning && this.#process.kill("SIGKILL"), 10_000);
+    await this.ended;
+    clearTimeout(timer);
+  }
+}
+
+/** Start one node of a local cluster, named `n1`, `n2` and so on. Its seed is `n1`. `print` gets its log lines. */
+export function startNumbered(
+  index: number,
+  ports: readonly number[],
+  directory: string,
+  paint: Paint,
+  print: (line: string) => void,
+  flags: readonly string[] = [],
+): LocalNode {
+  const name = `n${index + 1}`;
+  const onLine = (line: string) => print(`${paint.nth(index, `${name} │`)} ${line}\n`);
+  const all = ["--seeds", `127.0.0.1:${ports[0]}`, ...flags];
+  return new LocalNode({ name, port: ports[index]!, directory: `${directory}/${name}`, flags: all, onLine });
+}
+
+/** Returns the command that the user types to run denamo, such as `deno task denamo`. The parameters are for tests. */
+export function invocation(
+  npmCommand: string | undefined = Deno.env.get("npm_command"),
+  program: string = Deno.execPath(),
+  isInstalled: boolean = Deno.build.standalone || Deno.env.get("INIT_CWD") === undefined, // `deno task` sets INIT_CWD
+): string {
+  if (isInstalled) return "denamo";
+  // Detect whether npx started Deno. The path of Deno usually contains `_npx`, but not if npx reused an installed Deno.
+  // So also check the environment variable `npm_command`.
+  const npx = npmCommand === "exec" || /[\\/]_npx[\\/]/.test(program);
+  return npx ? `npx -y deno@${Deno.version.deno} task denamo` : "deno task denamo";
+}
+
+/** Replace the leading `denamo` in a command with what this user types to run denamo, such as `deno task denamo`. */
+export function typed(command: string): string {
+  return command.replace(/^denamo\b/, () => invocation());
+}
+
+/** Find this many free ports of 127.0.0.1, from `first` upwards. The ports in `taken` are skipped. */
+export function freePorts(
+  count: number,
+  first: number,
+  taken: readonly number[] = [],
+  onInUse: (port: number) => void = () => {},
+): number[] {
+  const ports: number[] = [];
+  for (let port = first; ports.length < count; port++) {
+    if (port > 65535) throw new Error(`fewer than ${count} ports from ${first} upwards are free`);
+    if (taken.includes(port)) continue;
+    try {
+      Deno.listen({ hostname: "127.0.0.1", port }).close();
+      ports.push(port);
+    } catch (error) {
+      if (!(error instanceof Deno.errors.AddrInUse)) throw error;
+      onInUse(port);
+    }
+  }
+  return ports;
+}
+
+export function sleep(ms: number): Promise<void> {
+  return new Promise((resolve) => setTimeout(resolve, ms));
+}
+
+export async function eachLine(stream: ReadableStream<Uint8Array>, onLine: (line: string) => void) {
+  let rest = "";
+  const decoder = new TextDecoder();
+  for await (const chunk of stream) {
+    const lines = (rest + decoder.decode(chunk, { stream: true })).split("\n");
+    rest = lines.pop()!;
+    lines.forEach(onLine);
+  }
+  if (rest !== "") onLine(rest);
+}
+
+/** Resolves when all running nodes are members of one cluster and connected. Until then some requests fail. */
+export async function settled(
+  nodes: readonly Pick<LocalNode, "name" | "address" | "isRunning">[],
+  context: Pick<Context, "connect">,
+): Promise<void> {
+  const deadline = performance.now() + PATIENCE_MS;
+  const problemAt = async (address: string) => {
+    await using client = await context.connect(address);
+    const { alive, connections: { peers } } = await client.admin("status", {});
+    const count = nodes.filter((node) => node.isRunning).length;
+    if (alive >= count && peers >= count - 1) return null;
+    return `it sees ${alive} of ${count} nodes alive, and is connected to ${peers}`;
+  };
+  for (const node of nodes) {
+    while (node.isRunning) {
+      // Retry a failed request as long as the node's process runs.
+      const problem = await problemAt(node.address).catch(reasonOf);
+      if (problem === null) break;
+      if (performance.now() > deadline) throw new Error(`${node.name} is not ready: ${problem}`);
+      await sleep(50);
+    }
+  }
+}

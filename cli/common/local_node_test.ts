@@ -1,0 +1,32 @@
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
+import type { NodeClient } from "./node_client.ts";
+import { freePorts, invocation, settled } from "./local_node.ts";
+import { STATUS } from "../testing/states.ts";
+
+Deno.test("settled() waits until every node is a member and is connected to the others", async () => {
+  const answers = [[1, 0], [3, 0], [3, 1], [3, 2], [3, 2], [3, 2]].map(([alive, peers]) => (
+    { ...STATUS, alive, connections: { clients: 1, peers } }
+  ));
+  const client = { admin: () => Promise.resolve(answers.shift()!), [Symbol.asyncDispose]: async () => {} };
+  const nodes = [1, 2, 3].map((index) => ({
+    name: `n${index}`,
+    address: `127.0.0.1:300${index}`,
+    isRunning: true,
+  }));
+  await settled(nodes, { connect: () => Promise.resolve(client as unknown as NodeClient) });
+  assertEquals(answers.length, 0);
+});
+
+Deno.test("invocation() returns the command that runs denamo in the same way as this process", () => {
+  const npx = `npx -y deno@${Deno.version.deno} task denamo`;
+  assertEquals(invocation("", "/usr/bin/deno", false), "deno task denamo");
+  assertEquals(invocation("run-script", "/usr/bin/deno", false), "deno task denamo");
+  assertEquals(invocation("exec", "/usr/lib/node_modules/deno/deno", false), npx);
+  assertEquals(invocation("", "/srv/_npx/1/node_modules/deno/deno", false), npx);
+  assertEquals(invocation("exec", "/usr/bin/denamo", true), "denamo");
+});
+
+Deno.test("freePorts: ports that the caller has reserved are skipped", () => {
+  const [port] = freePorts(1, 20_000) as [number];
+  assert(!freePorts(3, port, [port]).includes(port));
+});

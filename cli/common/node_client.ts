@@ -1,0 +1,63 @@
+import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
+import type { Refusal } from "../../actors/dynamo/ring/refusal.ts";
+import type { Client } from "../../net/client/client.ts";
+import { formatAddress } from "../../storage/env/address.ts";
+import type { Context } from "./command.ts";
+
+export type NodeClient =
+  & Pick<
+    Client,
+    | ("get" | "put" | "set" | "delete" | "items" | "listed" | "ping" | "admin" | typeof Symbol.asyncDispose)
+    | ("submitGet" | "submitPut")
+  >
+  & Partial<Pick<Client, "clusterId">>;
+
+/** The last words of the error message for a node that was not contacted because the credentials are unreadable. */
+export const NOT_ASKED = "was not contacted";
+
+export async function connectTo(
+  where: { readonly host: string; readonly port: number; readonly zone?: string | undefined },
+  context: Context,
+): Promise<NodeClient> {
+  const address = formatAddress(where);
+  try {
+    return await context.connect(address, where.zone);
+  } catch (error) {
+    if (isRequestFailure(error) && !error.message.includes(address)) {
+      error.message += ` (no node answers at ${address})`;
+    }
+    throw error;
+  }
+}
+
+/** A request that failed or was refused. `DenamoError` has these fields. */
+export type RequestFailure = Omit<Failure, "ok" | "code"> & { readonly code: string };
+
+/** A node's answer to a command: the node has carried it out, or refused it. */
+type Outcome = { readonly ok: true } | Refusal & { readonly definite?: boolean };
+
+/** Throws an error if a node has refused a command. `advice` maps error codes to text that is added to the message. */
+export function accepted<O extends Outcome>(
+  outcome: O,
+  advice: Readonly<Record<string, string>> = {},
+): Extract<O, { readonly ok: true }> {
+  if (outcome.ok) return outcome as Extract<O, { readonly ok: true }>;
+  const { code, message, definite } = outcome;
+  throw refusal(code, message + (advice[code] ?? ""), definite);
+}
+
+export function refusal(code: string, message: string, definite = true): Error {
+  return Object.assign(new Error(message), { code, definite });
+}
+
+/** Whether an error is a failed request, and not a bug. */
+export function isRequestFailure(error: unknown): error is Error & RequestFailure {
+  return error instanceof Error && "code" in error && typeof error.code === "string" &&
+    "definite" in error && typeof error.definite === "boolean";
+}
+
+/** The message of a failed request, without its code. */
+export function messageOf({ code, message }: Pick<RequestFailure, "code" | "message">): string {
+  // If another node has passed the error on, its message also contains the text `DenamoError: `.
+  return message.replace("DenamoError: ", "").replace(new RegExp(`(^|: )${code}: `), "$1");
+}

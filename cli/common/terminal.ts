@@ -1,0 +1,233 @@
+/** The streams, variables, files and signals that commands use. Tests replace them. */
+
+import { standardError, standardOutput } from "../../storage/env/real/output.ts";
+import { CommandError, EXIT, reasonOf } from "./command.ts";
+import { endEarlyStop, STOPS } from "./before_loading.ts";
+import { blockingStream, makeBlocking, type Stream } from "./blocking.ts";
+import { Lines, NewFile } from "./text_files.ts";
+
+/** The bits of a file's mode that give rights to users other than the owner. */
+const FOR_OTHERS = 0o077;
+
+/** Escape codes of xterm that switch to the alternate screen, hide the cursor, and turn off line wrapping. */
+const TAKE_WINDOW = "\x1b[?1049h\x1b[?25l\x1b[?7l";
+const GIVE_WINDOW = "\x1b[?7h\x1b[?25h\x1b[?1049l";
+
+/** Two stop signals within this time count as one Ctrl-C, because `deno task` delivers each Ctrl-C twice. */
+const ONE_PRESS_MS = 300;
+
+export type Terminal = Pick<RealTerminal, keyof RealTerminal>;
+
+export class RealTerminal {
+  /** Whether standard output is a terminal. Then commands print tables, and otherwise JSON. */
+  readonly interactive: boolean = Deno.stdout.isTerminal();
+  /** Whether standard error is a terminal. Then commands show their progress. */
+  readonly watched: boolean = Deno.stderr.isTerminal();
+  /** Whether to use colours: standard output is a terminal, and `NO_COLOR` is not set. */
+  readonly coloured: boolean = this.interactive && !Deno.noColor;
+  /** Whether the program that reads standard output has closed the pipe, so that further output is useless. */
+  abandoned = false;
+  readonly #stdout: Stream;
+  readonly #stderr: Stream;
+  readonly #program: string;
+  #neverWaits = false;
+  /** Called when the size of the window changes. Null while this process does not use the whole window. */
+  #onResize: (() => void) | null = null;
+
+  /** @param program the program's name in error messages */
+  constructor(stdout: Stream = blockingStream(1), stderr: Stream = blockingStream(2), program = "denamo") {
+    this.#stdout = stdout;
+    this.#stderr = stderr;
+    this.#program = program;
+  }
+
+  get columns(): number {
+    return this.interactive && Deno.consoleSize().columns || 80; // some terminals do not tell their size
+  }
+
+  get rows(): number {
+    return this.interactive && Deno.consoleSize().rows || 24;
+  }
+
+  /** Write text to standard output. If writing fails, report the error and end the process. */
+  out(text: string): void {
+    if (this.#neverWaits) standardOutput.write(text);
+    else this.outBytes(new TextEncoder().encode(text));
+  }
+
+  outBytes(bytes: Uint8Array): void {
+    const error = writeAll(this.#stdout, bytes);
+    if (error === undefined) return;
+    // The reader may close the pipe (`denamo get … | head`). Then stop without a message, but do not exit 0.
+    this.abandoned ||= error instanceof Deno.errors.BrokenPipe;
+    if (this.abandoned) return;
+    this.err(`${this.#program}: cannot write to standard output: ${reasonOf(error)}\n`);
+    this.exit(1);
+  }
+
+  /** Write text to standard error. Errors are ignored: they cannot be reported anywhere. */
+  err(text: string): void {
+    this.giveWindow(); // leave full-screen mode first, because leaving it later would erase the text
+    if (this.#neverWaits) standardError.write(text);
+    else writeAll(this.#stderr, new TextEncoder().encode(text));
+  }
+
+  /** Enter full-screen mode until `giveWindow` is called. `onKey` gets the raw input of each key, even Ctrl-C. */
+  takeWindow(onKey: (key: string) => void, onResize: () => void): void {
+    this.#onResize = onResize;
+    if (Deno.build.os !== "windows") Deno.addSignalListener("SIGWINCH", onResize);
+    this.out(TAKE_WINDOW);
+    if (!Deno.stdin.isTerminal()) return;
+    Deno.stdin.setRaw(true);
+    void this.#readKeys(onKey);
+  }
+
+  /** Leave full-screen mode, and restore what the terminal showed before {@link RealTerminal.takeWindow}. */
+  giveWindow(): void {
+    if (this.#onResize === null) return;
+    if (Deno.build.os !== "windows") Deno.removeSignalListener("SIGWINCH", this.#onResize);
+    this.#onResize = null;
+    if (Deno.stdin.isTerminal()) Deno.stdin.setRaw(false);
+    this.out(GIVE_WINDOW);
+  }
+
+  async #readKeys(onKey: (key: string) => void): Promise<void> {
+    const buffer = new Uint8Array(64);
+    while (true) {
+      const length = await Deno.stdin.read(buffer).catch(() => null); // the terminal may be gone
+      if (length === null || this.#onResize === null) return;
+      onKey(new TextDecoder().decode(buffer.subarray(0, length)));
+    }
+  }
+
+  readInput(): Promise<Uint8Array> {
+    return new Response(Deno.stdin.readable).bytes();
+  }
+
+  readFile(path: string): string {
+    return textOf(Deno.readFileSync(path));
+  }
+
+  /** Open a text file to read it line by line; `-` is standard input. Throws a {@link CommandError} on failure. */
+  readLines(path: string): Lines {
+    if (path === "-") return new Lines(Deno.stdin.readable, null);
+    try {
+      const file = Deno.openSync(path);
+      return new Lines(file.readable, file.statSync().size);
+    } catch (error) {
+      const isMissing = error instanceof Deno.errors.NotFound;
+      throw new CommandError(isMissing ? `${path} does not exist` : error, EXIT.usage);
+    }
+  }
+
+  /** Create a file to be written piece by piece. Throws a {@link CommandError} if it exists or cannot be created. */
+  createFile(path: string): NewFile {
+    if (this.hasFile(path)) throw new CommandError(`${path} exists: remove it first`, EXIT.usage);
+    try {
+      return new NewFile(path);
+    } catch (error) {
+      if (error instanceof Deno.errors.AlreadyExists) {
+        const why = "another command writes it, or was interrupted; in that case remove it";
+        throw new CommandError(`${path}.part exists: ${why}`, EXIT.usage);
+      }
+      const isMissing = error instanceof Deno.errors.NotFound;
+      throw new CommandError(isMissing ? `the directory of ${path} does not exist` : error, EXIT.usage);
+    }
+  }
+
+  hasFile(path: string): boolean {
+    try {
+      Deno.statSync(path);
+      return true;
+    } catch {
+      return false;
+    }
+  }
+
+  /** Read a file that only its owner can read. Throws when other users can read it, or when reading fails. */
+  readSecret(path: string): string {
+    const { mode } = Deno.statSync(path);
+    if (mode !== null && (mode & FOR_OTHERS) !== 0) {
+      throw new Error(`${path}: other users can read this secret; run "chmod 600 ${path}"`);
+    }
+    return this.readFile(path);
+  }
+
+  /** Write a new file that only its owner can read. Throws a {@link CommandError} when that fails. */
+  writeSecret(path: string, text: string): void {
+    try {
+      Deno.writeTextFileSync(path, text, { createNew: true, mode: 0o600 });
+    } catch (error) {
+      const { AlreadyExists, NotFound } = Deno.errors;
+      if (error instanceof AlreadyExists) throw new CommandError(`${path} exists: remove it first`);
+      if (error instanceof NotFound) throw new CommandError(`the directory of ${path} does not exist`);
+      throw new CommandError(error);
+    }
+  }
+
+  remove(path: string): void {
+    Deno.removeSync(path);
+  }
+
+  variables(): Readonly<Record<string, string>> {
+    return Deno.env.toObject();
+  }
+
+  /** Call `task` at SIGINT and SIGTERM, and when the terminal is closed. Returns a function that stops listening. */
+  onStop(task: () => void): () => void {
+    let last = -Infinity;
+    const handler = () => {
+      // Under `deno task` one Ctrl-C arrives twice: from the terminal, and from the task runner.
+      const now = performance.now();
+      if (now - last < ONE_PRESS_MS) return;
+      last = now;
+      task();
+    };
+    const listeners = STOPS.map((signal): [Deno.Signal, () => void] => [signal, handler]);
+    if (Deno.build.os !== "windows") {
+      // Treat SIGHUP as a stop signal only if the process has a terminal. A service or a nohup process must ignore
+      // SIGHUP. It still needs this listener, because Deno exits on an unhandled SIGHUP even under nohup.
+      const hasTerminal = this.interactive || this.watched || Deno.stdin.isTerminal();
+      listeners.push(["SIGHUP", () => hasTerminal && handler()]);
+    }
+    for (const [signal, listener] of listeners) Deno.addSignalListener(signal, listener);
+    void endEarlyStop().then((isStopped) => {
+      if (isStopped && last === -Infinity) handler(); // a signal came before these listeners were added
+    });
+    return () => listeners.forEach(([signal, listener]) => Deno.removeSignalListener(signal, listener));
+  }
+
+  /** Make all later output non-blocking. If the reader of the output is too slow, output is dropped. */
+  neverWait(): void {
+    this.#neverWaits = true;
+    for (const descriptor of [1, 2] as const) makeBlocking(descriptor); // only the thread that writes waits
+  }
+
+  /**
+   * Exit the process. If output is non-blocking (`neverWait`), first wait up to half a second to flush it. If the
+   * reader of standard output left before it had everything, the exit code is 1 instead of 0.
+   */
+  exit(code: number): void {
+    this.giveWindow();
+    if (!this.#neverWaits) Deno.exit(this.abandoned && code === EXIT.done ? EXIT.failed : code);
+    void Promise.all([standardOutput.flushed(), standardError.flushed()]).then(() => Deno.exit(code));
+  }
+}
+
+/** Decode a text file as UTF-8 or UTF-16. The encoding is detected from a BOM or from an ASCII first character. */
+export function textOf(bytes: Uint8Array): string {
+  const [first, second] = bytes; // a 0 in one of them means UTF-16
+  const isLittle = first === 0xff && second === 0xfe || second === 0;
+  const isBig = first === 0xfe && second === 0xff || first === 0;
+  return new TextDecoder(isLittle ? "utf-16le" : isBig ? "utf-16be" : "utf-8").decode(bytes);
+}
+
+/** Write all of `bytes`, with as many calls as necessary. Returns the error if one was thrown. */
+function writeAll(stream: Stream, bytes: Uint8Array): unknown {
+  try {
+    for (let written = 0; written < bytes.length;) written += stream.writeSync(bytes.subarray(written));
+  } catch (error) {
+    return error;
+  }
+  return undefined;
+}

@@ -1,0 +1,30 @@
+import fc from "fast-check";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { assertEquals, assertRejects } from "../../storage/util/testing/assert.ts";
+import { Lines } from "./text_files.ts";
+
+/** A stream that delivers the bytes in pieces of `size`. */
+function streamOf(bytes: Uint8Array, size: number): ReadableStream<Uint8Array> {
+  const count = Math.ceil(bytes.length / size);
+  return ReadableStream.from(
+    Array.from({ length: count }, (_, i) => bytes.subarray(i * size, (i + 1) * size)),
+  );
+}
+
+Deno.test("Lines: the lines are the same, however the stream is divided", async () => {
+  const text = fc.string({ unit: fc.constantFrom("a", "ü", "𝄞", "\n", "\r"), maxLength: 30 });
+  await fc.assert(fc.asyncProperty(text, fc.integer({ min: 1, max: 9 }), async (text, size) => {
+    const bytes = encodeUtf8(text);
+    const lines = new Lines(streamOf(bytes, size), bytes.length);
+    const expected = text.split("\n");
+    if (expected.at(-1) === "") expected.pop();
+    assertEquals(await Array.fromAsync(lines), expected);
+    assertEquals(lines.readBytes, bytes.length);
+  }));
+});
+
+Deno.test("Lines: text that is not UTF-8 is refused, also if it ends within a character", async () => {
+  for (const bytes of [Uint8Array.of(97, 255, 10), Uint8Array.of(97, 0xc3)]) {
+    await assertRejects(() => Array.fromAsync(new Lines(streamOf(bytes, 9), null)), TypeError);
+  }
+});

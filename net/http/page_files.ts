@@ -1,0 +1,45 @@
+import { matches, tagOf } from "./http_message.ts";
+import { type Route, route } from "./route.ts";
+import * as texts from "./page/texts.ts";
+
+const { css, icon, page, uplotCss, ...scripts } = texts;
+
+/** The content type and the text of each file, by its path. */
+const FILES: Readonly<Record<`/${string}`, readonly [type: string, text: string]>> = {
+  "/": ["text/html; charset=utf-8", page],
+  "/page/page.css": ["text/css; charset=utf-8", css],
+  "/page/uplot.css": ["text/css; charset=utf-8", uplotCss],
+  "/page/icon.svg": ["image/svg+xml", icon],
+  ...Object.fromEntries(
+    Object.entries(scripts).map(([name, text]) => [
+      `/page/${name}.js`,
+      ["text/javascript; charset=utf-8", text],
+    ]),
+  ),
+};
+
+/** The page may only use the files and the routes of its own node, and no other page may show it in a frame. */
+const POLICY =
+  "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; " +
+  "base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+
+/** The routes of the dashboard's files. Browsers keep a file, and ask each time whether it has changed. */
+export function pageRoutes(): readonly Route[] {
+  return Object.entries(FILES).map(([path, [type, text]]) => {
+    const etag = tagOf(text);
+    const headers = {
+      "content-type": type,
+      "content-security-policy": POLICY,
+      "cache-control": "no-cache",
+      etag,
+    };
+    return route(`GET ${path as "/"}`, {
+      summary: "A file of the dashboard",
+      answers: { 200: { description: "The file." } },
+      answer: ({ request: { headers: { "if-none-match": known } } }) =>
+        known !== undefined && matches(known, etag)
+          ? { status: 304, headers }
+          : { status: 200, headers, body: text },
+    });
+  });
+}

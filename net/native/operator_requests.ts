@@ -1,0 +1,116 @@
+/** Checks administrative requests from all ports, and sends those that are allowed to the actor `operator`. */
+
+import { mayDo, type User } from "../../actors/messages/users.ts";
+import type { ItemsRequest, ListRequest } from "../../actors/messages/listing_protocol.ts";
+import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
+import { narrowed } from "../../actors/kv/rights.ts";
+import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
+import type { ActorContext } from "../../actors/runtime/actor.ts";
+import type { Environment } from "../../storage/env/environment.ts";
+import {
+  AskError,
+  type AskKind,
+  type Body,
+  type Protocol,
+  type Reply,
+} from "../../actors/runtime/messages.ts";
+import { shape, ShapeError } from "../../storage/util/shape.ts";
+import { Client } from "../client/client.ts";
+import { DenamoError } from "../client/errors.ts";
+import { audit } from "./audit.ts";
+import { ADMIN_REQUESTS, isAdminKind } from "../wire/messages/admin.ts";
+import { refusalOf } from "../../actors/kv/kv.ts";
+import type { AdminReply } from "../wire/messages/control.ts";
+
+export interface OperatorRequest {
+  /** The host that has sent the request, and the user who has logged in. `user` is null if nobody has to log in. */
+  readonly sender: { readonly remote: string; readonly user: User | null };
+  /** Returns false if a user was changed or removed after logging in. */
+  readonly isCurrent: (user: User) => boolean;
+  readonly kind: string;
+  /** The body of the request. It is not validated yet. */
+  readonly body: unknown;
+  readonly timeoutMs: number;
+}
+
+type RequestBody = Body<OperatorProtocol, AskKind<OperatorProtocol>>;
+
+/** Check a request, send it, and log it if it changes something. By default, `send` asks this node's `operator`. */
+export async function askOperator(
+  { log, ref }: Pick<ActorContext<Protocol>, "log" | "ref">,
+  { sender: { remote, user }, isCurrent, kind, body, timeoutMs }: OperatorRequest,
+  send = (kind: AskKind<OperatorProtocol>, body: RequestBody) => operate(ref, kind, body, timeoutMs),
+): Promise<AdminReply> {
+  const refuse = (code: "bad-request" | "forbidden", message: string) =>
+    ({ ok: false, code, message }) as const;
+  if (!isAdminKind(kind)) return refuse("bad-request", `unknown request ${kind}`);
+  try {
+    const checked = shape<RequestBody>(ADMIN_REQUESTS[kind].body, body);
+    const { isForAll = false, role = "admin" } = ADMIN_REQUESTS[kind];
+    const isAllowed = user === null || isForAll || mayDo(user, role) && isCurrent(user);
+    const reply = isAllowed
+      ? await sendAs(user, kind, checked, (body) => send(kind, body))
+      : refuse("forbidden", `user ${user.name} may not do this`);
+    audit(log, { remote, ...(user && { user: user.name }) }, kind, checked, reply);
+    return reply;
+  } catch (error) {
+    if (error instanceof ShapeError) return refuse("bad-request", error.message);
+    throw error;
+  }
+}
+
+/** Send a request for a user. Listings of keys and items show only what this user may read. */
+async function sendAs(
+  user: User | null,
+  kind: AskKind<OperatorProtocol>,
+  body: RequestBody,
+  send: (body: RequestBody) => Promise<AdminReply>,
+): Promise<AdminReply> {
+  if (kind === "items") {
+    const refusal = refusalOf(user, "read", storedKeyOf((body as ItemsRequest).key));
+    if (refusal !== null) return { ok: true, reply: refusal };
+  }
+  if (kind !== "keys") return await send(body);
+  const own = narrowed(user, body as ListRequest);
+  return "ok" in own ? { ok: true, reply: own } : await send(own);
+}
+
+async function operate<K extends AskKind<OperatorProtocol>>(
+  ref: ActorContext<Protocol>["ref"],
+  kind: K,
+  body: Body<OperatorProtocol, K>,
+  timeoutMs: number,
+): Promise<AdminReply> {
+  try {
+    return { ok: true, reply: await ref<OperatorProtocol>("operator").ask(kind, body, { timeoutMs }) };
+  } catch (error) {
+    if (error instanceof AskError) return { ok: false, code: error.code, message: error.message };
+    throw error;
+  }
+}
+
+/**
+ * Send a request to the actor `operator` of the node at `address`, as a client does; see `OtherNodes.ask`. If
+ * `clusterId` is given, a node of another cluster counts as unreachable.
+ */
+export async function askAt<K extends AskKind<OperatorProtocol>>(
+  environment: Environment,
+  address: string,
+  kind: K,
+  body: Body<OperatorProtocol, K>,
+  timeoutMs: number,
+  clusterId?: string,
+) {
+  try {
+    await using client = await Client.connect(address, { environment, discover: false, clusterId });
+    const reply: Reply<OperatorProtocol, K> = await client.admin(kind, body, { timeoutMs });
+    return { ok: true, reply } as const;
+  } catch (error) {
+    if (!(error instanceof DenamoError)) throw error;
+    const code = error.definite ? "unreachable" : "timeout";
+    // Remove the prefix of a connection error, so that the message begins with the address.
+    const reason = error.message.replace(/^(connect|wrong-cluster|unauthenticated): /, "");
+    const message = reason.startsWith(address) ? reason : `${address}: ${reason}`;
+    return { ok: false, code, message } as const;
+  }
+}

@@ -1,0 +1,243 @@
+/**
+ * Reads the commands of a Redis client from a byte stream.
+ *
+ * A command is an array of byte strings: `*2\r\n$3\r\nGET\r\n$3\r\nfoo\r\n`. A person with a plain TCP connection may
+ * also type `GET foo`, an inline command (https://redis.io/docs/latest/develop/reference/protocol-spec/).
+ *
+ * Each length in the stream is compared with a limit before it is used, and memory grows only with the bytes that have
+ * arrived. Error messages are those of Redis, because clients and people know them.
+ */
+
+import { Buffer } from "node:buffer";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { Slab } from "../../storage/util/slab.ts";
+
+/** The stream is not valid. The connection must be closed, because nobody knows where the next command begins. */
+export class ProtocolError extends Error {
+  override readonly name = "ProtocolError";
+  constructor(problem: string) {
+    super(`Protocol error: ${problem}`);
+  }
+}
+
+const SMALLEST_BUFFER_BYTES = 4 * 1024;
+const LARGEST_BUFFER_BYTES = 64 * 1024;
+const INLINE_BYTES = 64 * 1024;
+/** The maximum size of a line that holds only a length, such as `$3`. A valid line is much shorter. */
+const LENGTH_LINE_BYTES = 32;
+/** Before a client has logged in, these limits apply to the number and the size of its arguments. */
+const STRANGER_ARGUMENTS = 10;
+const STRANGER_ARGUMENT_BYTES = LIMITS.handshakeBytes;
+/** The memory overhead that is charged for each argument, so that even empty arguments count towards the size limit. */
+export const ARGUMENT_OVERHEAD_BYTES = 128;
+
+const CR = 13, LF = 10, STAR = 42, DOLLAR = 36, MINUS = 45, ZERO = 48;
+/** The maximum number of digits in a length field. A longer number might not fit exactly in a JavaScript number. */
+const MOST_DIGITS = 15;
+
+/**
+ * Cuts a byte stream into commands. Read bytes into {@link CommandReader.space}, report their number with
+ * {@link CommandReader.fed}, and then call {@link CommandReader.next} until it returns null.
+ *
+ * @example
+ * ```ts
+ * import { CommandReader } from "./command_reader.ts";
+ * import { assertEquals } from "@std/assert";
+ *
+ * const reader = new CommandReader();
+ * const bytes = new TextEncoder().encode("*2\r\n$3\r\nGET\r\n$3\r\nfoo\r\nPING\r\n");
+ * reader.space().set(bytes);
+ * reader.fed(bytes.length);
+ * const texts = () => reader.next()?.map((argument) => new TextDecoder().decode(argument));
+ * assertEquals([texts(), texts(), texts()], [["GET", "foo"], ["PING"], undefined]);
+ * ```
+ */
+export class CommandReader {
+  /** Whether the client has logged in, or need not log in. If false, its commands must be small. */
+  isTrusted = true;
+  readonly #slab = new Slab(LARGEST_BUFFER_BYTES, 4 * 1024);
+  #bytes = new Uint8Array(SMALLEST_BUFFER_BYTES);
+  #at = 0;
+  #end = 0;
+  /** The arguments of the current command that were read already. */
+  #arguments: Uint8Array[] = [];
+  /** How many arguments of the current command were not read yet. */
+  #missing = 0;
+  /** The size of the next argument; -1 while it is not known. */
+  #argumentBytes = -1;
+  /** The memory that the current command takes. */
+  #commandBytes = 0;
+
+  /** Returns the buffer for the next bytes of the stream. It has room for at least one byte. */
+  space(): Uint8Array<ArrayBuffer> {
+    const { length } = this.#bytes;
+    if (this.#at === this.#end) {
+      this.#at = this.#end = 0;
+      if (length > LARGEST_BUFFER_BYTES) this.#bytes = new Uint8Array(LARGEST_BUFFER_BYTES);
+    } else if (this.#end === length) {
+      const waiting = this.#bytes.subarray(this.#at, this.#end);
+      if (waiting.length > length / 2) this.#bytes = new Uint8Array(2 * length);
+      this.#bytes.set(waiting);
+      this.#at = 0;
+      this.#end = waiting.length;
+    }
+    return this.#bytes.subarray(this.#end);
+  }
+
+  /** Record that `count` bytes were written to the start of {@link CommandReader.space}. */
+  fed(count: number): void {
+    this.#end += count;
+    if (this.#end === this.#bytes.length && this.#at === 0 && this.#end < LARGEST_BUFFER_BYTES) {
+      const larger = new Uint8Array(4 * this.#bytes.length);
+      larger.set(this.#bytes);
+      this.#bytes = larger;
+    }
+  }
+
+  /** Returns the name and the arguments of the next command; null if more bytes are needed. @throws {ProtocolError} */
+  next(): Uint8Array[] | null {
+    for (;;) {
+      if (this.#missing === 0) {
+        if (this.#at === this.#end) return null;
+        if (this.#bytes[this.#at] !== STAR) {
+          const command = this.#inline();
+          if (command === null || command.length > 0) return command;
+          continue;
+        }
+        const count = this.#length("too big mbulk count string", "invalid multibulk length");
+        if (count === null) return null;
+        if (count <= 0) continue; // ignore empty commands, as Redis does
+        if (!this.isTrusted && count > STRANGER_ARGUMENTS) {
+          throw new ProtocolError("an unauthenticated client may not send so many arguments");
+        }
+        this.#missing = count;
+        this.#arguments = [];
+        this.#commandBytes = 0;
+        this.#charge(count * ARGUMENT_OVERHEAD_BYTES, "invalid multibulk length");
+      }
+      while (this.#missing > 0) if (!this.#argument()) return null;
+      return this.#arguments;
+    }
+  }
+
+  #argument(): boolean {
+    if (this.#argumentBytes < 0) {
+      if (this.#at === this.#end) return false;
+      const first = this.#bytes[this.#at]!;
+      if (first !== DOLLAR) throw new ProtocolError(`expected '$', got '${shown(first)}'`);
+      const sizeBytes = this.#length("too big bulk count string", "invalid bulk length");
+      if (sizeBytes === null) return false;
+      if (!this.isTrusted && sizeBytes > STRANGER_ARGUMENT_BYTES) {
+        throw new ProtocolError("an unauthenticated client may not send such a long argument");
+      }
+      if (sizeBytes < 0) throw new ProtocolError("invalid bulk length");
+      this.#charge(sizeBytes, "invalid bulk length");
+      this.#argumentBytes = sizeBytes;
+    }
+    const end = this.#at + this.#argumentBytes;
+    if (end + 2 > this.#end) return false;
+    if (this.#bytes[end] !== CR || this.#bytes[end + 1] !== LF) {
+      throw new ProtocolError("invalid bulk length");
+    }
+    // A client that has not logged in gets no slab, which is larger than all that it may send.
+    const argument = this.isTrusted
+      ? this.#slab.take(this.#argumentBytes)
+      : new Uint8Array(this.#argumentBytes);
+    argument.set(this.#bytes.subarray(this.#at, end));
+    this.#arguments.push(argument);
+    this.#at = end + 2;
+    this.#argumentBytes = -1;
+    this.#missing--;
+    return true;
+  }
+
+  #charge(sizeBytes: number, problem: string): void {
+    this.#commandBytes += sizeBytes;
+    if (this.#commandBytes > LIMITS.requestBytesPerConnection) throw new ProtocolError(problem);
+  }
+
+  /** Read the number in a line such as `*2`. Returns null if the line is not complete. */
+  #length(tooLong: string, invalid: string): number | null {
+    const end = this.#lineEnd(LENGTH_LINE_BYTES, tooLong);
+    if (end === null) return null;
+    const isNegative = this.#bytes[this.#at + 1] === MINUS;
+    const first = this.#at + (isNegative ? 2 : 1);
+    let number = 0;
+    for (let at = first; at < end; at++) {
+      const digit = this.#bytes[at]! - ZERO;
+      if (digit < 0 || digit > 9) throw new ProtocolError(invalid);
+      number = 10 * number + digit;
+    }
+    if (end === first || end - first > MOST_DIGITS) throw new ProtocolError(invalid);
+    this.#at = end + 2;
+    return isNegative ? -number : number;
+  }
+
+  /** Returns the position of the line's end (`\r\n`); null if it has not arrived yet. */
+  #lineEnd(mostBytes: number, tooLong: string): number | null {
+    let end = this.#at;
+    while (end < this.#end && this.#bytes[end] !== LF && end - this.#at <= mostBytes) end++;
+    if (end - this.#at > mostBytes) throw new ProtocolError(tooLong);
+    if (end === this.#end) return null;
+    if (this.#bytes[end - 1] !== CR) throw new ProtocolError("a line must end with CR LF");
+    return end - 1;
+  }
+
+  /** Read an inline command. Returns null if its line is not complete, and an empty array for an empty line. */
+  #inline(): Uint8Array[] | null {
+    const first = this.#bytes[this.#at]!;
+    // The line does not begin with a printable character. Perhaps the client has begun a TLS handshake.
+    if (first < 32 && first !== CR && first !== LF || first > 126) {
+      throw new ProtocolError(`expected a Redis command, got the byte ${first}`);
+    }
+    const end = this.#bytes.subarray(0, this.#end).indexOf(LF, this.#at);
+    if ((end < 0 ? this.#end : end) - this.#at > (this.isTrusted ? INLINE_BYTES : STRANGER_ARGUMENT_BYTES)) {
+      throw new ProtocolError("too big inline request");
+    }
+    if (end < 0) return null;
+    const line = latin1(this.#bytes.subarray(this.#at, end)).replace(/\r$/, "");
+    this.#at = end + 1;
+    // A web page can make a browser send an HTTP request to this port. Its lines must not run as commands.
+    if (/ HTTP\/\d/.test(line)) throw new ProtocolError("this port speaks the Redis protocol, not HTTP");
+    return splitLine(line).map((text) => Uint8Array.from(text, (character) => character.charCodeAt(0)));
+  }
+}
+
+const ESCAPES: Readonly<Record<string, string>> = { n: "\n", r: "\r", t: "\t", b: "\b", a: "\x07" };
+
+/**
+ * Split an inline command at its spaces. Arguments may stand in quotes: `"` with escapes such as `\n` and `\xff`, or
+ * `'`. Each character stands for one byte.
+ */
+function splitLine(line: string): string[] {
+  const parts: string[] = [];
+  const pattern = /[ \t]*(?:"((?:[^"\\]|\\.)*)"|'((?:[^'\\]|\\.)*)'|([^ \t"']+))(?=[ \t]|$)/y;
+  let end = line.length;
+  // The expression /[ \t]+$/ would find the same end, but take quadratic time if there are many spaces in the middle.
+  while (line[end - 1] === " " || line[end - 1] === "\t") end--;
+  while (pattern.lastIndex < end) {
+    const found = pattern.exec(line);
+    if (found === null) throw new ProtocolError("unbalanced quotes in request");
+    const [, double, single, bare] = found;
+    if (double !== undefined) parts.push(unescaped(double));
+    else parts.push(single?.replaceAll("\\'", "'") ?? bare!);
+  }
+  return parts;
+}
+
+function unescaped(text: string): string {
+  return text.replaceAll(/\\(?:x([\da-f]{2})|(.))/gi, (_, hex, one) => {
+    return hex === undefined ? ESCAPES[one] ?? one : String.fromCharCode(parseInt(hex, 16));
+  });
+}
+
+export function latin1(bytes: Uint8Array): string {
+  if (bytes.length > 64) return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
+  let text = "";
+  for (const byte of bytes) text += String.fromCharCode(byte); // faster than a `Buffer` for a short text
+  return text;
+}
+
+function shown(byte: number): string {
+  return byte > 32 && byte < 127 ? String.fromCharCode(byte) : `\\x${byte.toString(16).padStart(2, "0")}`;
+}

@@ -1,0 +1,50 @@
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
+import { latin1 } from "./command_reader.ts";
+import { ReplyError } from "./reply.ts";
+import { REFUSALS } from "./refused_commands.ts";
+import { COMMANDS, findCommand } from "./command_table.ts";
+
+const words = (command: string) => command.split(" ").map(encodeUtf8);
+
+Deno.test("the README lists every command and subcommand, and every refused command with its reason", () => {
+  const page = Deno.readTextFileSync(new URL("./README.md", import.meta.url)).replaceAll(/ +/g, " ");
+  const rows = Object.entries(COMMANDS).flatMap(([name, { summary, subcommands }]) =>
+    subcommands === undefined
+      ? [`| \`${name.toUpperCase()}\` | ${summary} |`]
+      : Object.entries(subcommands).map(([sub, command]) =>
+        `| \`${name.toUpperCase()} ${sub.toUpperCase()}\` | ${command.summary} |`
+      )
+  );
+  const refused = REFUSALS.map(({ reason, commands }) =>
+    `| ${commands.map((name) => `\`${name.toUpperCase()}\``).join(" ")} | ${reason} |`
+  );
+  for (const row of [...rows, ...refused]) assert(page.includes(row), `net/redis/README.md lacks\n${row}`);
+});
+
+Deno.test("no Redis command is listed both as supported and as refused", () => {
+  assertEquals(
+    REFUSALS.flatMap(({ commands }) => commands).filter((name) => Object.hasOwn(COMMANDS, name)),
+    [],
+  );
+});
+
+Deno.test("the keys of a command are found among its arguments", () => {
+  const keys = (command: string) => {
+    const found = findCommand(words(command));
+    assert(!(found instanceof ReplyError));
+    return found.keys.map(latin1);
+  };
+  assertEquals(keys("GET a"), ["a"]);
+  assertEquals(keys("MSET a 1 b 2"), ["a", "b"]);
+  assertEquals(keys("DEL a b c"), ["a", "b", "c"]);
+  assertEquals(keys("RENAME a b"), ["a", "b"]);
+  assertEquals(keys("PING"), []);
+});
+
+Deno.test("names that every JavaScript object has, such as `constructor`, are not taken for commands", () => {
+  for (const name of ["constructor", "__proto__", "toString"]) {
+    assert(findCommand(words(name)) instanceof ReplyError);
+    assert(findCommand(words(`CLIENT ${name}`)) instanceof ReplyError);
+  }
+});

@@ -1,0 +1,221 @@
+/** Commands that concern the connection of a client. */
+
+import { mayDo } from "../../actors/messages/users.ts";
+import { decodeUtf8 } from "../../storage/util/bytes.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import {
+  type Arguments,
+  type Command,
+  type Commands,
+  container,
+  integerIn,
+  keyless,
+  SYNTAX_ERROR,
+  word,
+} from "./resp_command.ts";
+import { bulk, fields, Push, type Reply, ReplyError } from "./reply.ts";
+import type { Session } from "./session.ts";
+
+/** The version of Redis whose commands this port follows. Some clients refuse older ones. */
+export const REDIS_VERSION = "7.2.0";
+
+/** Read the name of a connection or a library. Spaces are refused, because CLIENT LIST puts them between its fields. */
+function nameIn(argument: Uint8Array, what: string): string {
+  const name = decodeUtf8(argument);
+  if (!/^[!-~]*$/.test(name)) {
+    throw new ReplyError(`ERR ${what} cannot contain spaces, newlines or special characters.`);
+  }
+  if (name.length > LIMITS.nameBytes) {
+    throw new ReplyError(`ERR ${what} has more than ${LIMITS.nameBytes} bytes`);
+  }
+  return name;
+}
+
+function logIn(client: Session, name: string, password: string): void {
+  const { server } = client;
+  if (!server.options.hasUsers) {
+    throw new ReplyError(
+      "ERR AUTH <password> called without any password configured for the default user. " +
+        "Are you sure your configuration is correct?",
+    );
+  }
+  const user = server.options.access.logIn(name, password);
+  if (user === null) {
+    server.log.info("refused a login at the Redis port", {
+      audit: "refusal",
+      remote: client.remote.replace(/:\d+$/, ""), // without the port, so that the log can count equal lines
+      user: name.slice(0, LIMITS.nameBytes),
+    });
+    throw new ReplyError("WRONGPASS invalid username-password pair or user is disabled.");
+  }
+  const others = [...server.sessions].filter((one) => one !== client && one.user?.name === user.name);
+  const limit = LIMITS.connectionsPerUser;
+  if (others.length >= limit) {
+    throw new ReplyError(`ERR user ${user.name} has reached the limit of ${limit} connections to this node`);
+  }
+  client.setUser(user);
+}
+
+function hello(client: Session, [version, ...options]: Arguments): Reply {
+  const wanted = version === undefined
+    ? client.protocol
+    : integerIn(version, "ERR Protocol version is not an integer");
+  if (wanted !== 2 && wanted !== 3) throw new ReplyError("NOPROTO unsupported protocol version");
+  let name: string | null = null;
+  for (let at = 0; at < options.length;) {
+    const option = word(options[at]);
+    if (option === "auth" && at + 2 < options.length) {
+      logIn(client, decodeUtf8(options[at + 1]!), decodeUtf8(options[at + 2]!));
+      at += 3;
+    } else if (option === "setname" && at + 1 < options.length) {
+      name = nameIn(options[at + 1]!, "Client names");
+      at += 2;
+    } else {
+      const given = decodeUtf8(options[at]!).slice(0, 64);
+      throw new ReplyError(`ERR Syntax error in HELLO option '${given}'`);
+    }
+  }
+  if (!client.isLoggedIn) {
+    throw new ReplyError(
+      "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> " +
+        "<pass> option can be used to authenticate the client and select the RESP protocol version at the same time",
+    );
+  }
+  client.protocol = wanted;
+  client.name = name ?? client.name;
+  return fields({
+    server: bulk("redis"),
+    version: bulk(REDIS_VERSION),
+    proto: wanted,
+    id: client.id,
+    mode: bulk("standalone"),
+    role: bulk("master"),
+    modules: [],
+  });
+}
+
+/** Returns the line that describes a client in CLIENT LIST. */
+function lineOf(client: Session): string {
+  const { id, remote, name, idleMs, protocol, user, library } = client;
+  const idleS = Math.floor(idleMs / 1_000);
+  return `id=${id} addr=${remote} name=${name} idle=${idleS} flags=N db=0 resp=${protocol} ` +
+    `user=${user?.name ?? "default"} lib-name=${library.get("lib-name") ?? ""} ` +
+    `lib-ver=${library.get("lib-ver") ?? ""}`;
+}
+
+function onOrOff(_: Session, [mode]: Arguments): Reply {
+  if (!["on", "off"].includes(word(mode))) throw new ReplyError(SYNTAX_ERROR);
+  return "OK";
+}
+
+const CLIENT: Commands = {
+  id: keyless(2, "Returns the number of the connection.", ({ id }) => id),
+  getname: keyless(2, "Returns the name of the connection.", ({ name }) => name === "" ? null : bulk(name)),
+  setname: keyless(3, "Gives the connection a name.", (client, [name]) => {
+    client.name = nameIn(name!, "Client names");
+    return "OK";
+  }),
+  setinfo: keyless(4, "Tells which library the client uses.", ({ library }, [option, value]) => {
+    const name = word(option);
+    if (name !== "lib-name" && name !== "lib-ver") throw new ReplyError(`ERR Unrecognized option '${name}'`);
+    library.set(name, nameIn(value!, name));
+    return "OK";
+  }),
+  info: keyless(2, "Describes the connection.", (client) => bulk(`${lineOf(client)}\n`)),
+  list: keyless(2, "Describes all connections of this node.", ({ server, user }) => {
+    // CLIENT LIST shows the names and addresses of other users, which only administrators may see.
+    if (user !== null && !mayDo(user, "admin")) {
+      throw new ReplyError(`NOPERM user ${user.name} may not list the connections`);
+    }
+    return bulk([...server.sessions].map((client) => `${lineOf(client)}\n`).join(""));
+  }),
+  "no-evict": keyless(3, "Does nothing: no connection is evicted.", onOrOff),
+  "no-touch": keyless(3, "Does nothing: reads leave no trace.", onOrOff),
+};
+
+/** The maximum number of channels, and also of patterns, to which a connection can subscribe. */
+const MOST_SUBSCRIPTIONS = 1_000;
+
+type Kind = keyof Session["subscriptions"];
+
+/** Make the command that adds channels or patterns to the subscriptions, or removes them. */
+function subscription(kind: Kind, verb: string, isWanted: boolean): Command {
+  return {
+    arity: isWanted ? -2 : -1,
+    runsAlone: true,
+    summary: isWanted
+      ? "Is accepted, because Sentinel clients need it. Nothing is ever published."
+      : `Ends ${verb.replace("un", "").toUpperCase()}.`,
+    run(client, names) {
+      const { subscriptions } = client;
+      if (names.some(({ length }) => length > LIMITS.keyBytes)) {
+        throw new ReplyError(`ERR the name of a channel may have at most ${LIMITS.keyBytes} bytes`);
+      }
+      const all = names.length > 0 ? names.map(decodeUtf8) : [...subscriptions[kind]];
+      if (isWanted && subscriptions[kind].size + all.length > MOST_SUBSCRIPTIONS) {
+        throw new ReplyError(`ERR a connection can subscribe to at most ${MOST_SUBSCRIPTIONS} ${kind}`);
+      }
+      // The client gets a separate confirmation for each channel or pattern.
+      const confirmations = (all.length > 0 ? all : [null]).map((name) => {
+        if (name !== null) subscriptions[kind][isWanted ? "add" : "delete"](name);
+        const total = subscriptions.channels.size + subscriptions.patterns.size;
+        return new Push([bulk(verb), name === null ? null : bulk(name), total]);
+      });
+      const last = confirmations.pop()!;
+      for (const confirmation of confirmations) client.answer(confirmation);
+      return last;
+    },
+  };
+}
+
+/** Make a command, such as AUTH, that runs as soon as it arrives: even before a login, or between MULTI and EXEC. */
+function immediate(arity: number, summary: string, run: Command["run"]): Command {
+  return { arity, isOpen: true, isImmediate: true, runsAlone: true, summary, run };
+}
+
+export const CONNECTION: Commands = {
+  ping: keyless(-1, "Returns PONG, or its argument.", ({ protocol, subscriptions }, [text, ...others]) => {
+    if (others.length > 0) throw new ReplyError("ERR wrong number of arguments for 'ping' command");
+    const { channels, patterns } = subscriptions;
+    if (protocol === 2 && channels.size + patterns.size > 0) return [bulk("pong"), text ?? bulk("")];
+    return text ?? "PONG";
+  }),
+  echo: keyless(2, "Returns its argument.", (_, [text]) => text!),
+  hello: immediate(-1, "Chooses the version of the protocol.", hello),
+  auth: immediate(-2, "Logs a user in.", (client, names) => {
+    if (names.length > 2) throw new ReplyError(SYNTAX_ERROR);
+    const [password, user = "default"] = names.map(decodeUtf8).reverse();
+    logIn(client, user, password!);
+    return "OK";
+  }),
+  quit: {
+    arity: -1,
+    isOpen: true,
+    isImmediate: true,
+    summary: "Closes the connection.",
+    run(client) {
+      client.isQuitting = true;
+      return "OK";
+    },
+  },
+  reset: immediate(1, "Puts the connection into the state that it had at its beginning.", (client) => {
+    client.transaction = null;
+    client.protocol = 2;
+    client.name = "";
+    client.setUser(null);
+    client.subscriptions.channels.clear();
+    client.subscriptions.patterns.clear();
+    return "RESET";
+  }),
+  select: keyless(2, "Chooses the database 0, the only one.", (_, [index]) => {
+    if (integerIn(index, "ERR invalid DB index") === 0) return "OK";
+    throw new ReplyError("ERR DB index is out of range: denamo has only the database 0");
+  }),
+  client: container("client", "Tells about connections, and names them.", CLIENT),
+  subscribe: subscription("channels", "subscribe", true),
+  unsubscribe: subscription("channels", "unsubscribe", false),
+  psubscribe: subscription("patterns", "psubscribe", true),
+  punsubscribe: subscription("patterns", "punsubscribe", false),
+  readonly: keyless(1, "Does nothing: every node takes every command.", () => "OK"),
+  readwrite: keyless(1, "Does nothing: every node takes every command.", () => "OK"),
+};

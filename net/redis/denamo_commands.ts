@@ -1,0 +1,73 @@
+/** Commands for clients that resolve concurrent writes themselves. */
+
+import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
+import { fromHex, toHex } from "../../storage/util/bytes.ts";
+import {
+  type Arguments,
+  type Commands,
+  integerIn,
+  reads,
+  SYNTAX_ERROR,
+  word,
+  writes,
+} from "./resp_command.ts";
+import { latin1 } from "./command_reader.ts";
+import { bulk, fields, type Reply, ReplyError } from "./reply.ts";
+import type { Session } from "./session.ts";
+import { resultOf } from "./store.ts";
+
+/** Read options such as `CONTEXT c W 2`. */
+function optionsIn(words: Arguments, known: readonly string[]): ReadonlyMap<string, Uint8Array> {
+  const options = new Map<string, Uint8Array>();
+  for (let at = 0; at < words.length; at += 2) {
+    const name = word(words[at]);
+    if (!known.includes(name) || options.has(name) || at + 1 === words.length) {
+      throw new ReplyError(SYNTAX_ERROR);
+    }
+    options.set(name, words[at + 1]!);
+  }
+  return options;
+}
+
+function countIn(options: ReadonlyMap<string, Uint8Array>, name: "r" | "w") {
+  const given = options.get(name);
+  if (given === undefined) return {};
+  const count = integerIn(given);
+  if (count < 1) throw new ReplyError(`ERR ${name.toUpperCase()} must be at least 1`);
+  return { [name]: count };
+}
+
+async function get({ server, user }: Session, [key, ...words]: Arguments): Promise<Reply> {
+  const terms = countIn(optionsIn(words, ["r"]), "r");
+  const { context, values } = resultOf(await server.requests.get(user, storedKeyOf(key!), terms));
+  return fields({ context: bulk(toHex(context)), values: values.map(({ value }) => value) });
+}
+
+async function put(
+  client: Session,
+  key: Uint8Array,
+  value: Uint8Array | null,
+  words: Arguments,
+): Promise<Reply> {
+  const options = optionsIn(words, ["context", "w"]);
+  const given = options.get("context");
+  const context = given === undefined ? undefined : fromHex(latin1(given));
+  if (context === null) throw new ReplyError("ERR the context is damaged; send it as DENAMO.GET returned it");
+  const terms = { ...countIn(options, "w"), ...(context !== undefined && context.length > 0 && { context }) };
+  const written = resultOf(await client.server.requests.put(client.user, storedKeyOf(key), value, terms));
+  return bulk(toHex(written.context));
+}
+
+export const DENAMO: Commands = {
+  "denamo.get": reads(-2, "Returns all values of a key, and their context. Option: R replicas.", get),
+  "denamo.put": writes(
+    -3,
+    "Writes a value in place of those in a context. Returns the new context. Options: CONTEXT c, W replicas.",
+    (client, [key, value, ...options]) => put(client, key!, value!, options),
+  ),
+  "denamo.del": writes(
+    -2,
+    "Deletes the values of a context. Returns the new context. Options: CONTEXT c, W replicas.",
+    (client, [key, ...options]) => put(client, key!, null, options),
+  ),
+};

@@ -1,0 +1,47 @@
+import { LIMITS } from "../../storage/util/limits.ts";
+import { ReplyError } from "./reply.ts";
+
+/** The maximum number of keys that one connection's commands use at the same time. It limits the memory for values. */
+export const MOST_KEYS = 32;
+
+/**
+ * Call `ask` for each item, for at most {@link MOST_KEYS} items at the same time. Returns the replies in the order of
+ * the items. If a call fails, no further calls begin. The error is thrown only when the other calls have ended, because
+ * they could still change keys that the client's next command uses.
+ *
+ * @throws {ReplyError} if the replies would take too much memory
+ */
+export async function gather<T, R>(items: readonly T[], ask: (item: T) => R | Promise<R>): Promise<R[]> {
+  const replies = new Array<R>(items.length);
+  let next = 0;
+  let sizeBytes = 0;
+  const work = async () => {
+    while (next < items.length) {
+      const place = next++;
+      try {
+        const reply = replies[place] = await ask(items[place]!);
+        sizeBytes += sizeOf(reply);
+        if (sizeBytes > LIMITS.messageBytes) {
+          throw new ReplyError(
+            `ERR the reply has more than ${LIMITS.messageBytes} bytes; ask for fewer values at once`,
+          );
+        }
+      } catch (error) {
+        next = items.length;
+        throw error;
+      }
+    }
+  };
+  const workers = Array.from({ length: Math.min(MOST_KEYS, items.length) }, work);
+  await Promise.allSettled(workers);
+  await Promise.all(workers); // throws the error, if there is one
+  return replies;
+}
+
+function sizeOf(reply: unknown): number {
+  if (reply instanceof Uint8Array) return reply.length;
+  if (reply instanceof Map) return sizeOf([...reply.values()]);
+  let sizeBytes = 0;
+  for (const part of Array.isArray(reply) ? reply : []) sizeBytes += sizeOf(part);
+  return sizeBytes;
+}

@@ -1,0 +1,208 @@
+/** The actor `redis_port`: accepts the connections of Redis clients. */
+
+import { formatAddress, parseAddress } from "../../storage/env/address.ts";
+import type { Access } from "../../actors/admin/access.ts";
+import type { NodeId } from "../../actors/dynamo/object/ids.ts";
+import type { Ring } from "../../actors/dynamo/ring/ring.ts";
+import type { ActorContext, ActorSpec } from "../../actors/runtime/actor.ts";
+import type { Connection, Endpoint, Network } from "../../storage/env/environment.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { cached, periodic } from "../../actors/runtime/periodic.ts";
+import { acceptAll } from "../sockets/accept.ts";
+import { ContextSeal } from "../../actors/kv/context_seal.ts";
+import { listen } from "../native/listener.ts";
+import type { RequestFigures } from "../../actors/kv/request_metrics.ts";
+import { Requests } from "../../actors/kv/kv.ts";
+import type { About } from "../../actors/dynamo/gossip/facts.ts";
+import { Cursors } from "./cursors.ts";
+import type { RedisTls } from "./redis_tls.ts";
+import { ReplyError } from "./reply.ts";
+import { Session } from "./session.ts";
+import type { RedisPortProtocol } from "../../actors/messages/redis_port_protocol.ts";
+
+/** How often the port looks for requests whose deadline has passed. */
+const SWEEP_MS = 250;
+/** How long a member may take to answer with the address of its Redis port. Afterwards, it is treated as down. */
+const ANSWER_MS = 300;
+/** How long a member may take to tell the position of a SCAN cursor. Afterwards, the partition is listed again. */
+const RECALL_MS = 1_000;
+/** How long this node caches the addresses of the members' Redis ports. */
+const FRESH_MS = 1_000;
+/** A client that has neither sent nor read anything for this long may be disconnected to make room for another one. */
+const IDLE_MS = 10_000;
+
+export interface RedisPortOptions {
+  readonly endpoint: Endpoint;
+  /** The network to listen on. It does not use the cluster's secret, because Redis clients do not know it. */
+  readonly network: Pick<Network, "listen">;
+  /** Offers TLS to clients. Default none. */
+  readonly tls?: Pick<RedisTls, "secure"> | null;
+  readonly node: NodeId;
+  readonly version: string;
+  readonly ring: () => Ring;
+  /** The address at which clients and other nodes reach this node, `host:port`. */
+  readonly address: string;
+  /** Whether clients must log in. */
+  readonly hasUsers: boolean;
+  readonly access: Pick<Access, "logIn" | "isCurrent">;
+  readonly sealKeys: () => readonly Uint8Array[];
+  readonly figures: RequestFigures;
+  /** Returns the wall-clock time on which the members agree, in milliseconds since 1970; null while it is not known. */
+  readonly wallMs: () => number | null;
+  readonly about: () => About;
+  readonly memoryBytes: () => number;
+}
+
+/** The Redis port of a living node. */
+export interface RedisPort extends Endpoint {
+  readonly node: NodeId;
+}
+
+/** Make the actor that serves Redis clients. Its start rejects if the port is in use. */
+export function redisPort(options: RedisPortOptions): ActorSpec<RedisPortProtocol> {
+  return {
+    name: "redis_port",
+    async start(context) {
+      const socket = await listen(options.network, options.endpoint);
+      const server = new Server(context, options, socket.endpoint);
+      context.onStop(() => {
+        socket.close();
+        server.close();
+      });
+      acceptAll(socket, context, (connection) => server.serve(connection), () => server.makeRoom())
+        .catch(context.crash);
+      return {
+        answer: (answer) => server.requests.coordinator.answer(answer),
+        abandoned: () => server.requests.coordinator.abandon(),
+        address: () => ({ address: formatAddress(server.own) }),
+        recall: (query) => ({ after: server.cursors.recall(query) }),
+        drain() {
+          socket.close();
+          return { waiting: server.drain() };
+        },
+        tick: periodic(context, "tick", () => server.sweep(), () => SWEEP_MS),
+      };
+    },
+  };
+}
+
+/** The state that the connections of all Redis clients share. */
+export class Server {
+  readonly environment;
+  readonly log;
+  readonly requests: Requests;
+  readonly cursors: Cursors;
+  readonly sessions = new Set<Session>();
+  /** The Redis port of this node. */
+  readonly own: RedisPort;
+  /** When the port was opened, on the monotonic clock. */
+  readonly startedAt: number;
+  /** Returns the Redis ports of all living nodes, this one first. */
+  readonly findPorts: () => Promise<readonly RedisPort[]>;
+  #canServe = false;
+  connectionCount = 0;
+  commandCount = 0;
+
+  constructor(
+    readonly context: ActorContext<RedisPortProtocol>,
+    readonly options: RedisPortOptions,
+    { host, port }: Endpoint,
+  ) {
+    const { environment, log } = context;
+    this.environment = environment;
+    this.log = log;
+    const manner = { isPatient: true, isStrict: true };
+    this.requests = new Requests(context, new ContextSeal(options.sealKeys), options.figures, manner);
+    this.cursors = new Cursors({
+      node: options.node,
+      random: environment.random,
+      members: () => options.ring().members.map(({ id }) => id),
+      recallAt: (node, query) =>
+        context.ref<RedisPortProtocol>({ node, actor: "redis_port" }).ask("recall", query, {
+          timeoutMs: RECALL_MS,
+        })
+          .then(({ after }) => after, () => null),
+    });
+    // If the port listens on all addresses of the machine, tell clients the address of the node instead.
+    const isEverywhere = host === "0.0.0.0" || host === "::";
+    this.own = { node: options.node, host: isEverywhere ? parseAddress(options.address)!.host : host, port };
+    this.startedAt = environment.clock.now();
+    this.findPorts = cached(environment.clock, FRESH_MS, () => this.#askPorts());
+  }
+
+  async serve(connection: Connection): Promise<void> {
+    if (this.sessions.size >= LIMITS.connections && !this.makeRoom()) return connection.close();
+    connection.takeTurns?.();
+    const session = new Session(
+      ++this.connectionCount,
+      this.options.tls?.secure(connection) ?? connection,
+      this,
+    );
+    this.sessions.add(session);
+    try {
+      await session.run();
+    } finally {
+      this.sessions.delete(session);
+    }
+  }
+
+  /**
+   * Disconnect a client to make room for a new one. Picks the oldest connection that has not logged in, so that
+   * anonymous connections cannot push out clients that have logged in. If all clients have logged in, picks the one
+   * that has been idle longest. Returns false if no client can be disconnected.
+   */
+  makeRoom(): boolean {
+    let spare: Session | undefined = this.sessions.values().find(({ isLoggedIn }) => !isLoggedIn);
+    if (spare === undefined) {
+      for (const session of this.sessions) if (session.idleMs > (spare?.idleMs ?? IDLE_MS)) spare = session;
+    }
+    if (spare === undefined) return false;
+    this.log.info("closed a Redis client to make room for a new connection");
+    spare.close();
+    this.sessions.delete(spare);
+    return true;
+  }
+
+  /**
+   * Send a failure for each request whose deadline has passed. Disconnect clients that do not log in, or do not read
+   * their replies. When this node can no longer serve, disconnect all clients, so that Sentinel clients switch to
+   * another node.
+   */
+  sweep(): void {
+    this.requests.coordinator.sweep();
+    const couldServe = this.#canServe;
+    this.#canServe = this.options.about().refusing === null;
+    if (couldServe && !this.#canServe) this.drain();
+    for (const session of this.sessions) {
+      if (session.isLoginOverdue || session.isFlushing && session.idleMs > LIMITS.idleMs) session.close();
+    }
+  }
+
+  /** Disconnect each client as soon as it has its replies. Returns how many clients still wait for replies. */
+  drain(): number {
+    for (const session of this.sessions) session.finish();
+    return [...this.sessions].filter(({ isBusy }) => isBusy).length;
+  }
+
+  close(): void {
+    for (const session of this.sessions) session.close();
+  }
+
+  /** @throws {ReplyError} while this node does not know the time of the cluster */
+  wallMs(): number {
+    const nowMs = this.options.wallMs();
+    if (nowMs !== null) return nowMs;
+    throw new ReplyError("TRYAGAIN this node does not know the cluster's time yet");
+  }
+
+  async #askPorts(): Promise<readonly RedisPort[]> {
+    const others = this.options.ring().members.map(({ id }) => id).filter((id) => id !== this.own.node);
+    const found = await Promise.all(others.map(async (node) => {
+      const member = this.context.ref<RedisPortProtocol>({ node, actor: "redis_port" });
+      const answer = await member.ask("address", {}, { timeoutMs: ANSWER_MS }).catch((): null => null);
+      const endpoint = answer && parseAddress(answer.address);
+      return endpoint && { node, ...endpoint };
+    }));
+    return [this.own, ...found.filter((port) => port !== null)];
+  }
+}

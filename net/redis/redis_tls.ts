@@ -1,0 +1,54 @@
+/** TLS at the Redis port (`rediss://`). */
+
+import { createSecureContext, type SecureContext } from "node:tls";
+import type { NodeOptions, RespOptions } from "../../actors/node/options.ts";
+import type { CertificateStatus } from "../../actors/messages/operator_protocol.ts";
+import { isLoopback } from "../../storage/env/address.ts";
+import type { Connection } from "../../storage/env/environment.ts";
+import { OptionalTls } from "../sockets/optional_tls.ts";
+import { certificatesOf, validate } from "../sockets/certificates.ts";
+
+const NEEDS_TLS = "-DENIED other machines must use TLS at this port (rediss://, or redis-cli --tls), " +
+  "unless the node has the setting resp.plaintext\r\n";
+
+type Certified = Pick<RespOptions, "certificate" | "key">;
+
+/** The certificate of the Redis port. It outlives the port's actor, so a restart keeps a renewed certificate. */
+export class RedisTls {
+  /** The certificates that the port uses now. */
+  certificates: readonly CertificateStatus[] = [];
+  #context!: SecureContext;
+
+  private constructor(files: Certified, readonly allowsPlaintext: boolean) {
+    this.#use(files);
+  }
+
+  /** Returns null if the node has no Redis port, or no certificate. Throws a `RangeError` if a file is invalid. */
+  static of(options: Pick<NodeOptions, "resp" | "http">): RedisTls | null {
+    const files = filesOf(options);
+    return options.resp && files ? new RedisTls(files, options.resp.plaintext ?? false) : null;
+  }
+
+  /** Use another certificate for new connections. Does nothing if `options` has none. */
+  renew(options: Pick<NodeOptions, "resp" | "http">): void {
+    const files = filesOf(options);
+    if (files !== undefined) this.#use(files);
+  }
+
+  /** Offer TLS to a new client. A client on another machine must use it, unless plain text is allowed. */
+  secure(connection: Connection): Connection {
+    const mayBePlain = this.allowsPlaintext || isLoopback(connection.remote.host.replace(/^::ffff:/, ""));
+    return new OptionalTls(connection, this.#context, mayBePlain ? null : NEEDS_TLS);
+  }
+
+  #use(files: Certified): void {
+    validate(files);
+    const { certificate = "", key = "" } = files;
+    this.certificates = certificatesOf({ certificate });
+    this.#context = createSecureContext({ cert: certificate, key });
+  }
+}
+
+function filesOf({ resp, http }: Pick<NodeOptions, "resp" | "http">): Certified | undefined {
+  return [resp, http].find((port) => (port?.certificate ?? port?.key) !== undefined);
+}

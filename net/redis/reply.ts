@@ -1,0 +1,106 @@
+/**
+ * Replies to Redis clients, and how they are written in the versions 2 and 3 of the Redis protocol (RESP).
+ *
+ * Version 3 has more types: maps, sets, doubles and one null. In version 2, a map is an array of keys and values in
+ * turn, and a set is an array (https://redis.io/docs/latest/develop/reference/protocol-spec/).
+ */
+
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { ByteWriter } from "../../storage/util/byte_writer.ts";
+
+/** A reply to a Redis client. Its JavaScript type decides its RESP type: for example, bytes become a bulk string. */
+export type Reply =
+  | string
+  | number
+  | bigint
+  | Uint8Array
+  | null
+  | ReplyError
+  | Push
+  | Double
+  | readonly Reply[]
+  | ReadonlyMap<Reply, Reply>
+  | ReadonlySet<Reply>;
+
+/** An error reply. A command throws it or returns it. The message begins with a code in capitals, such as `ERR`. */
+export class ReplyError extends Error {
+  override readonly name = "ReplyError";
+}
+
+/** A message that does not answer a command, such as a confirmation of SUBSCRIBE. RESP2 encodes it as an array. */
+export class Push {
+  constructor(readonly items: readonly Reply[]) {}
+}
+
+/** A floating-point reply. RESP2 has no such type, and encodes it as a bulk string. */
+export class Double {
+  constructor(readonly value: number) {}
+
+  /** The number as text. Redis writes `inf` for infinity. */
+  toString(): string {
+    return String(this.value).replace("Infinity", "inf");
+  }
+}
+
+/** Returns a text as a bulk string. Replies that clients use as data are bulk strings, not simple strings. */
+export const bulk: (text: string) => Uint8Array = encodeUtf8;
+
+/** Returns a map whose keys are bulk strings. */
+export function fields(entries: Readonly<Record<string, Reply>>): ReadonlyMap<Reply, Reply> {
+  return new Map(Object.entries(entries).map(([name, value]) => [bulk(name), value]));
+}
+
+const CR = 13, LF = 10;
+/** If the buffer has grown larger than this, {@link ReplyWriter.clear} replaces it by a smaller one. */
+const LARGEST_KEPT_BYTES = 256 * 1024;
+
+export class ReplyWriter extends ByteWriter {
+  /** The version of the protocol: 2, or 3 after the command `HELLO 3`. */
+  protocol: 2 | 3 = 2;
+
+  override clear(): void {
+    super.clear();
+    if (this.target.length > LARGEST_KEPT_BYTES) this.target = new Uint8Array(LARGEST_KEPT_BYTES);
+  }
+
+  write(reply: Reply): void {
+    if (reply instanceof Uint8Array) {
+      this.#line("$", reply.length);
+      this.bytes(reply);
+      this.#end();
+    } else if (typeof reply === "string") this.#line("+", reply);
+    else if (typeof reply === "number" || typeof reply === "bigint") this.#line(":", reply);
+    else if (reply === null) this.#line(this.protocol === 2 ? "$" : "_", this.protocol === 2 ? -1 : "");
+    // A line end within the message would end the reply too early.
+    else if (reply instanceof ReplyError) this.#line("-", reply.message.replaceAll(/[\r\n]+/g, " "));
+    else if (reply instanceof Double) {
+      if (this.protocol === 2) this.write(bulk(String(reply)));
+      else this.#line(",", String(reply));
+    } else if (reply instanceof Push) this.#many(">", reply.items);
+    else if (reply instanceof Map) this.#many("%", [...reply].flat());
+    else if (reply instanceof Set) this.#many("~", [...reply]);
+    else this.#many("*", reply as readonly Reply[]);
+  }
+
+  #many(type: string, items: readonly Reply[]): void {
+    if (this.protocol === 2) this.#line("*", items.length);
+    else this.#line(type, type === "%" ? items.length / 2 : items.length);
+    for (const item of items) this.write(item);
+  }
+
+  #line(type: string, content: string | number | bigint): void {
+    const text = `${type}${content}`;
+    const at = this.advance(text.length);
+    for (let i = 0; i < text.length; i++) {
+      const code = text.charCodeAt(i); // an error may quote a client's text, which need not be ASCII
+      this.target[at + i] = code < 128 ? code : 63;
+    }
+    this.#end();
+  }
+
+  #end(): void {
+    const at = this.advance(2);
+    this.target[at] = CR;
+    this.target[at + 1] = LF;
+  }
+}

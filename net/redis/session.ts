@@ -1,0 +1,339 @@
+/**
+ * The connection of one Redis client.
+ *
+ * Clients send many commands without waiting for the replies (a pipeline). Commands with different keys then run side
+ * by side, because each takes several messages between nodes. Commands with the same key run one after the other. The
+ * replies are always sent in the order of the commands.
+ *
+ * A reply waits in memory until the replies to all earlier commands are sent. To limit this memory, the commands under
+ * way use at most {@link MOST_KEYS} keys together, and further commands wait. A command with more keys runs alone.
+ *
+ * Until a client has logged in, it gets only an {@link Allowance} of bytes and time.
+ */
+
+import type { User } from "../../actors/messages/users.ts";
+import { type Connection, NetworkError } from "../../storage/env/environment.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { gather, MOST_KEYS } from "./gather.ts";
+import { KeyOrder } from "./task_order.ts";
+import { InFlight } from "../wire/window.ts";
+import { ARGUMENT_OVERHEAD_BYTES, CommandReader, ProtocolError } from "./command_reader.ts";
+import type { Server } from "./redis_port.ts";
+import { type Reply, ReplyError, ReplyWriter } from "./reply.ts";
+import { RequestFailed } from "./store.ts";
+import { type Call, findCommand } from "./command_table.ts";
+
+/** A command that runs, or whose reply waits until earlier replies are sent. `reply` is undefined while it runs. */
+interface Place {
+  reply: Reply | undefined;
+  readonly sizeBytes: number;
+  /** The number of keys that the command uses. All commands under way may use at most {@link MOST_KEYS} together. */
+  readonly keyCount: number;
+}
+
+/** The commands between MULTI and EXEC. */
+interface Transaction {
+  readonly calls: Call[];
+  sizeBytes: number;
+  /** Whether a command of the transaction was refused. EXEC then runs none of its commands. */
+  isBroken: boolean;
+}
+
+/** What a client may still use before it has to be logged in. */
+interface Allowance {
+  inBytes: number;
+  outBytes: number;
+  /** When the connection is closed, on the monotonic clock. */
+  readonly deadline: number;
+}
+
+export class Session {
+  /** The user who has logged in; null if nobody has. */
+  user: User | null = null;
+  /** The name that the client has given its connection. */
+  name = "";
+  /** The client's library, as the client has reported it: `lib-name` and `lib-ver`. */
+  readonly library = new Map<string, string>();
+  /** The channels and patterns to which the client has subscribed. Nothing is ever published. */
+  readonly subscriptions = { channels: new Set<string>(), patterns: new Set<string>() };
+  transaction: Transaction | null = null;
+  /** Whether to close the connection as soon as the commands that have begun are answered. */
+  isQuitting = false;
+  /** How often commands of this connection have changed a key, or an item of a collection. */
+  writes = 0;
+  readonly #reader = new CommandReader();
+  #writer = new ReplyWriter();
+  #spare = new ReplyWriter();
+  /** Whether there are replies that the client has not read. */
+  isFlushing = false;
+  #isClosed = false;
+  /** When the client last sent something, or read a part of a reply. */
+  #lastActiveAt: number;
+  /** Null if the client has logged in, or need not log in. */
+  #allowance: Allowance | null = null;
+  readonly #order = new KeyOrder();
+  /** The replies that cannot be sent yet, in order. */
+  readonly #replies: Place[] = [];
+  readonly #inFlight = new InFlight();
+  /** Callbacks that wait until a reply is written or sent, or the connection is closed. */
+  #waiters: (() => void)[] = [];
+
+  /** @param id a number that no other connection of this port has had */
+  constructor(readonly id: number, readonly connection: Connection, readonly server: Server) {
+    this.#lastActiveAt = server.environment.clock.now();
+    this.setUser(null);
+  }
+
+  get isLoggedIn(): boolean {
+    return !this.server.options.hasUsers || this.user !== null;
+  }
+
+  /** Whether the client has used up its time for logging in. */
+  get isLoginOverdue(): boolean {
+    return this.#allowance !== null && this.server.environment.clock.now() >= this.#allowance.deadline;
+  }
+
+  get protocol(): 2 | 3 {
+    return this.#writer.protocol;
+  }
+
+  set protocol(version: 2 | 3) {
+    this.#writer.protocol = this.#spare.protocol = version;
+  }
+
+  get remote(): string {
+    const { host, port } = this.connection.remote;
+    return `${host}:${port}`;
+  }
+
+  /** How long the client has neither sent nor read anything, in milliseconds; 0 while a command runs. */
+  get idleMs(): number {
+    return this.#replies.length > 0 ? 0 : this.server.environment.clock.now() - this.#lastActiveAt;
+  }
+
+  /** Whether the client waits for a reply. */
+  get isBusy(): boolean {
+    return this.#replies.length > 0 || this.isFlushing;
+  }
+
+  setUser(user: User | null): void {
+    this.user = user;
+    this.#reader.isTrusted = this.isLoggedIn;
+    // Keep a running allowance, so that RESET does not renew it.
+    this.#allowance = this.isLoggedIn ? null : this.#allowance ?? {
+      inBytes: LIMITS.handshakeBytes,
+      outBytes: LIMITS.handshakeBytes,
+      deadline: this.server.environment.clock.now() + LIMITS.handshakeMs,
+    };
+  }
+
+  async run(): Promise<void> {
+    try {
+      while (!this.#isClosed && !this.isQuitting) {
+        const words = this.#reader.next();
+        const allowance = this.#allowance;
+        if (allowance !== null && (words === null ? allowance.inBytes : allowance.outBytes) <= 0) {
+          throw new ProtocolError("an unauthenticated client may not send so much; log in first");
+        }
+        if (words === null) {
+          const space = this.#reader.space();
+          const count = await this.connection.read(allowance ? space.subarray(0, allowance.inBytes) : space);
+          if (count === null) break; // the client sends no more commands, but may still read its replies
+          this.#lastActiveAt = this.server.environment.clock.now();
+          if (allowance !== null) allowance.inBytes -= count;
+          this.#reader.fed(count);
+          continue;
+        }
+        const call = findCommand(words);
+        const keyCount = keyCountOf(call);
+        if (!this.#hasRoom(keyCount)) await this.#until(() => this.#hasRoom(keyCount));
+        if (this.#isClosed) break;
+        this.answer(this.#take(call, words), sizeOf(words), keyCount);
+      }
+      await this.#until(() => !this.isBusy);
+    } catch (error) {
+      if (error instanceof ProtocolError) {
+        this.answer(new ReplyError(`ERR ${error.message}`));
+        await this.#until(() => !this.isBusy);
+      } else if (!(error instanceof NetworkError)) throw error;
+    } finally {
+      this.close();
+    }
+  }
+
+  /** Take no more commands, and close the connection as soon as the earlier commands are answered. */
+  finish(): void {
+    this.isQuitting = true;
+    if (!this.isBusy) this.close();
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.connection.close();
+    this.#wake();
+  }
+
+  /** Run the commands of a transaction. Returns their replies. */
+  async execute(calls: readonly Call[]): Promise<readonly Reply[]> {
+    const order = new KeyOrder();
+    return await gather(calls, (call) => {
+      const { command, keys } = call;
+      const { writes } = this;
+      const reply = this.#start(call, order, command.runsAlone || keys.length > 1 ? null : keys);
+      return reply instanceof Promise ? reply.catch((error) => this.#errorReplyOf(error, writes)) : reply;
+    });
+  }
+
+  // --- commands ---------------------------------------------------------------------------------------------
+
+  #take(call: Call | ReplyError, words: readonly Uint8Array[]): Reply | Promise<Reply> {
+    this.server.commandCount++;
+    if (call instanceof ReplyError) {
+      if (this.transaction !== null) this.transaction.isBroken = true;
+      return call;
+    }
+    if (!call.command.isOpen) {
+      if (!this.isLoggedIn) return new ReplyError("NOAUTH Authentication required.");
+      if (this.user !== null && !this.server.options.access.isCurrent(this.user)) {
+        this.isQuitting = true;
+        return new ReplyError("NOAUTH this user was changed or removed after logging in");
+      }
+    }
+    if (call.command.isImmediate) return this.#run(call);
+    if (this.transaction === null) return this.#start(call, this.#order);
+    this.transaction.sizeBytes += sizeOf(words);
+    if (this.transaction.sizeBytes > LIMITS.requestBytesPerConnection) {
+      this.transaction.isBroken = true;
+      return new ReplyError(`ERR a transaction may have at most ${LIMITS.requestBytesPerConnection} bytes`);
+    }
+    this.transaction.calls.push(call);
+    return "QUEUED";
+  }
+
+  /** Run a command after the earlier ones that use the same keys. If `keys` is null, run it after all earlier ones. */
+  #start(
+    call: Call,
+    order: KeyOrder,
+    keys: readonly Uint8Array[] | null = call.keys,
+  ): Reply | Promise<Reply> {
+    // If the client does not read its replies, its further commands wait, so that replies do not fill the memory. If
+    // the client then disconnects, the waiting commands that only read keys are skipped.
+    const hasRoom = () => this.#unreadBytes < LIMITS.clientOutputBytes;
+    const run = () => this.#isClosed && !call.command.isWrite ? null : this.#run(call);
+    return order.run(keys, () => hasRoom() ? run() : this.#until(hasRoom).then(run));
+  }
+
+  /** Run a command. An error that it throws becomes an error reply. A promise that it returns may still reject. */
+  #run({ command, parameters }: Call): Reply | Promise<Reply> {
+    try {
+      return command.run(this, parameters);
+    } catch (error) {
+      return this.#errorReplyOf(error);
+    }
+  }
+
+  /** Turns a command's error into a reply. `writes` is the connection's count of writes before the command began. */
+  #errorReplyOf(error: unknown, writes = this.writes): ReplyError {
+    // The command has changed something before it failed. So the error must say that the command may have taken effect.
+    if (error instanceof RequestFailed && this.writes > writes) return new RequestFailed(error.failure, true);
+    if (error instanceof ReplyError) return error;
+    this.server.log.error("a Redis command failed because of a bug", { error });
+    return new ReplyError("ERR internal error; the log of the node has the details");
+  }
+
+  // --- replies ----------------------------------------------------------------------------------------------
+
+  /**
+   * Send a reply after the replies to all earlier commands. Until then, `sizeBytes` and `keyCount` count towards the
+   * connection's limits on commands under way.
+   */
+  answer(reply: Reply | Promise<Reply>, sizeBytes = 0, keyCount = 1): void {
+    if (!(reply instanceof Promise) && this.#replies.length === 0) return void this.#send(reply);
+    const place: Place = { reply: undefined, sizeBytes, keyCount };
+    this.#inFlight.begin(sizeBytes, keyCount);
+    this.#replies.push(place);
+    const fill = (reply: Reply) => {
+      place.reply = reply;
+      while (this.#replies[0]?.reply !== undefined) {
+        const { reply, sizeBytes, keyCount } = this.#replies.shift()!;
+        this.#inFlight.end(sizeBytes, this.#send(reply!), keyCount);
+      }
+      this.#wake();
+    };
+    const { writes } = this;
+    if (reply instanceof Promise) reply.then(fill, (error) => fill(this.#errorReplyOf(error, writes)));
+    else fill(reply);
+  }
+
+  /** Whether the next command may begin. False if too many commands are running, or too many replies are unread. */
+  #hasRoom(keyCount: number): boolean {
+    return !this.#inFlight.isFull(MOST_KEYS + 1 - keyCount, this.#unreadBytes);
+  }
+
+  /** The size of all unsent replies. `#spare` contains the replies that are being sent, `#writer` the later ones. */
+  get #unreadBytes(): number {
+    return this.#writer.length + this.#spare.length;
+  }
+
+  /** Write a reply, to be sent at the end of this turn of the event loop. Returns its size. */
+  #send(reply: Reply): number {
+    if (this.#isClosed) return 0;
+    const before = this.#writer.length;
+    this.#writer.write(reply);
+    if (!this.isFlushing) {
+      this.isFlushing = true;
+      queueMicrotask(() => void this.#flush());
+    }
+    const sizeBytes = this.#writer.length - before;
+    if (this.#allowance !== null) this.#allowance.outBytes -= sizeBytes;
+    return sizeBytes;
+  }
+
+  /** Send all written replies, including those that are written while this function is sending. */
+  async #flush(): Promise<void> {
+    try {
+      while (this.#writer.length > 0 && !this.#isClosed) {
+        const writer = this.#writer;
+        this.#writer = this.#spare;
+        this.#spare = writer;
+        const bytes = writer.result;
+        for (let at = 0; at < bytes.length;) {
+          at += await this.connection.write(bytes.subarray(at));
+          this.#lastActiveAt = this.server.environment.clock.now();
+        }
+        writer.clear();
+      }
+    } catch (error) {
+      if (!(error instanceof NetworkError)) throw error;
+      this.close();
+    } finally {
+      this.isFlushing = false;
+      this.#wake();
+    }
+  }
+
+  #wake(): void {
+    const waiters = this.#waiters;
+    this.#waiters = [];
+    for (const waiter of waiters) waiter();
+  }
+
+  /** Wait until a condition holds, or the connection is closed. */
+  async #until(holds: () => boolean): Promise<void> {
+    while (!holds() && !this.#isClosed) await new Promise<void>((resolve) => this.#waiters.push(resolve));
+  }
+}
+
+/** Returns the number of keys that a command uses, from 1 to the connection's limit {@link MOST_KEYS}. */
+function keyCountOf(call: Call | ReplyError): number {
+  if (call instanceof ReplyError) return 1;
+  const { command, parameters, keys } = call;
+  const count = command.runsAlone ? MOST_KEYS : command.keyCount?.(parameters) ?? keys.length;
+  return Math.min(Math.max(count, 1), MOST_KEYS);
+}
+
+function sizeOf(words: readonly Uint8Array[]): number {
+  let sizeBytes = words.length * ARGUMENT_OVERHEAD_BYTES;
+  for (const { length } of words) sizeBytes += length;
+  return sizeBytes;
+}

@@ -1,0 +1,127 @@
+import type { GetOutcome } from "../../actors/messages/coordinator_protocol.ts";
+import { concatBytes, decodeUtf8 } from "../../storage/util/bytes.ts";
+import type { Connection } from "../../storage/env/environment.ts";
+import { macrotask } from "../../storage/env/real/clock.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
+import { fake } from "../../actors/runtime/testing/fake.ts";
+import type { Server } from "./redis_port.ts";
+import { Session } from "./session.ts";
+import { encodeCommand } from "./testing/redis_client.ts";
+
+/**
+ * Serve a client that sends `commands`, and then ends its half of the connection. The store has every key, and its name
+ * is the value. `answer` lets the read of a key end. `more` answers other requests. `replies` resolves to everything
+ * that the client received.
+ */
+function served(commands: readonly string[], more: object = {}) {
+  const sent = concatBytes(...commands.map((command) => encodeCommand(command.split(" "))));
+  const reads = new Map<string, () => void>();
+  let received = "";
+  let at = 0;
+  let isOpen = true;
+  const connection: Connection = {
+    remote: { host: "c", port: 1 },
+    read(into) {
+      const part = sent.subarray(at, at + into.length);
+      into.set(part);
+      at += part.length;
+      return Promise.resolve(part.length === 0 ? null : part.length);
+    },
+    write(bytes) {
+      assert(isOpen, "the node writes to a connection that it has closed");
+      received += decodeUtf8(bytes);
+      return Promise.resolve(bytes.length);
+    },
+    close: () => isOpen = false,
+  };
+  const get = (_: null, key: Uint8Array) =>
+    new Promise<GetOutcome>((resolve) => {
+      const values = [{ value: key, crc32c: 0, writtenMs: 0 }];
+      reads.set(decodeUtf8(key), () => resolve({ ok: true, context: new Uint8Array(), values }));
+    });
+  const submitGet = (user: null, key: Uint8Array, _: undefined, done: (outcome: GetOutcome) => void) =>
+    get(user, key).then(done);
+  const server = {
+    environment: fake().environment,
+    options: { hasUsers: false },
+    requests: { get, submitGet, ...more },
+  };
+  const replies = new Session(1, connection, server as unknown as Server).run().then(() => received);
+  const answer = (key: string) => {
+    reads.get(key)!();
+    reads.delete(key);
+  };
+  return { reads, answer, replies };
+}
+
+/** Answer all reads. Returns how many there were at the same time. */
+async function mostReads({ reads, answer }: Pick<ReturnType<typeof served>, "reads" | "answer">) {
+  let most = 0;
+  while (reads.size > 0) {
+    most = Math.max(most, reads.size);
+    for (const key of [...reads.keys()]) answer(key);
+    await macrotask();
+  }
+  return most;
+}
+
+const shown = (key: string) => `$${key.length}\r\n${key}\r\n`;
+
+Deno.test("a pipeline reads only a few keys at a time, to limit the memory that unsent values use", async () => {
+  const keys = Array.from({ length: 1_000 }, (_, i) => `k${i}`);
+  const lines = Array.from({ length: 100 }, (_, i) => keys.slice(10 * i, 10 * i + 10));
+  const { reads, answer, replies } = served(["GET slow", ...lines.map((line) => `MGET ${line.join(" ")}`)]);
+  await macrotask();
+  for (const key of [...reads.keys()].slice(1)) answer(key);
+  await macrotask();
+  assertEquals([...reads.keys()], ["slow"], "the next commands wait until values were sent");
+  assertEquals(await mostReads({ reads, answer }), 30);
+  assertEquals(
+    await replies,
+    shown("slow") + lines.map((line) => `*10\r\n${line.map(shown).join("")}`).join(""),
+  );
+});
+
+Deno.test("a transaction reads only a few keys at a time, to limit the memory that unsent values use", async () => {
+  const { replies, ...store } = served([
+    "MULTI",
+    "GET x",
+    "MGET a b c",
+    "MGET d e",
+    "GET y",
+    "GET z",
+    "EXEC",
+  ]);
+  await macrotask();
+  assertEquals(await mostReads(store), 3);
+  assert(
+    (await replies).endsWith(
+      `*3\r\n${"abc".split("").map(shown).join("")}*2\r\n${shown("d")}${shown("e")}${shown("y")}${
+        shown("z")
+      }`,
+    ),
+  );
+});
+
+Deno.test("a client that closes only its sending side of the connection still gets all replies", async () => {
+  const { reads, answer, replies } = served(["GET a", "PING"]); // as printf ... | nc does
+  await macrotask();
+  assertEquals(reads.size, 1);
+  answer("a");
+  assertEquals(await replies, "$1\r\na\r\n+PONG\r\n");
+});
+
+// Found by seed 7610000.
+Deno.test("if DEL fails after it has deleted some of a key's data, the error says that the command may have taken effect", async () => {
+  const failure = { ok: false, code: "quorum-unmet", message: "too few replicas", definite: true };
+  const { replies, answer } = served(["DEL key"], {
+    put: () => Promise.resolve({ ok: true, context: new Uint8Array() }),
+    firstItem: () => Promise.resolve(failure),
+  });
+  await macrotask();
+  answer("key");
+  assertEquals(
+    await replies,
+    "-CLUSTERDOWN too few replicas; the command may have taken effect nevertheless\r\n",
+  );
+});

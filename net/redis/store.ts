@@ -1,0 +1,106 @@
+/** How commands read and write keys. If concurrent writes have left several values, clients get the youngest. */
+
+import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
+import type { Change, Expiry } from "../../actors/messages/change.ts";
+import { youngest } from "../../actors/dynamo/object/conflicts.ts";
+import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
+import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
+import { ReplyError } from "./reply.ts";
+import type { Session } from "./session.ts";
+
+/** Maps a failure code to the first word of its error reply, which clients check. Codes not listed here get `ERR`. */
+const CODES: Partial<Record<Failure["code"], string>> = {
+  forbidden: "NOPERM",
+  "quorum-unmet": "CLUSTERDOWN",
+  unavailable: "CLUSTERDOWN",
+  stopping: "CLUSTERDOWN",
+  overloaded: "TRYAGAIN",
+  "ring-changing": "TRYAGAIN",
+  timeout: "TIMEOUT",
+};
+
+/** The error reply to a command that failed because the cluster could not read or write a key. */
+export class RequestFailed extends ReplyError {
+  /** @param mayHaveWritten whether the command may have changed a key */
+  constructor(readonly failure: Failure, mayHaveWritten = !failure.definite) {
+    const unsure = mayHaveWritten ? "; the command may have taken effect nevertheless" : "";
+    super(`${CODES[failure.code] ?? "ERR"} ${failure.message}${unsure}`);
+  }
+}
+
+/** Returns the outcome of a request if the request succeeded. @throws {RequestFailed} if it failed */
+export function resultOf<T extends { readonly ok: true }>(outcome: T | Failure): T {
+  if (outcome.ok) return outcome;
+  throw new RequestFailed(outcome);
+}
+
+/** Returns the answer to a request that changes a key, and counts it in `client.writes`. @throws {RequestFailed} */
+export async function written<T extends { readonly ok: true } | Failure>(
+  client: Session,
+  outcome: Promise<T>,
+): Promise<T & { readonly ok: true }> {
+  const result = resultOf(await outcome as T & { readonly ok: true } | Failure);
+  client.writes++;
+  return result;
+}
+
+/** Read the value of a key; null if it does not exist. */
+export function read(client: Session, key: Uint8Array): Promise<SiblingValue | null> {
+  return readAs(client, key, (found) => found);
+}
+
+/** Read a key and transform its value with `shown`. This saves a promise compared with `read().then(shown)`. */
+export function readAs<T>(
+  client: Session,
+  key: Uint8Array,
+  shown: (found: SiblingValue | null) => T,
+): Promise<T> {
+  return new Promise((resolve, reject) => {
+    client.server.requests.submitGet(client.user, storedKeyOf(key), undefined, (outcome) => {
+      if (outcome.ok) resolve(shown(youngest(outcome)));
+      else reject(new RequestFailed(outcome));
+    });
+  });
+}
+
+/** Write the value of a key. It replaces every write that was acknowledged before. */
+export function write(
+  client: Session,
+  key: Uint8Array,
+  value: Uint8Array,
+  expiry: Expiry = {},
+): Promise<"OK"> {
+  return replace(client, storedKeyOf(key), value, expiry);
+}
+
+/** Like {@link write}, but takes an internal key. Each item of a collection has an internal key of its own. */
+export function replace(
+  client: Session,
+  stored: Uint8Array,
+  value: Uint8Array,
+  expiry: Expiry,
+): Promise<"OK"> {
+  return new Promise((resolve, reject) => {
+    client.server.requests.replace(client.user, stored, value, expiry, (outcome) => {
+      if (!outcome.ok) return reject(new RequestFailed(outcome));
+      client.writes++;
+      resolve("OK");
+    });
+  });
+}
+
+/** Delete the value of a key. Returns whether it existed. */
+export async function remove(client: Session, key: Uint8Array): Promise<boolean> {
+  const { server, user } = client;
+  const found = resultOf(await server.requests.get(user, storedKeyOf(key)));
+  const current = youngest(found);
+  if (current === null) return false;
+  const terms = { context: found.context, afterMs: current.writtenMs };
+  await written(client, server.requests.put(user, storedKeyOf(key), null, terms));
+  return true;
+}
+
+/** Run a read-modify-write on a key, such as an increment or a conditional write; see `actors/coordinator/lead.ts`. */
+export function change(client: Session, key: Uint8Array, change: Change) {
+  return written(client, client.server.requests.change(client.user, storedKeyOf(key), change));
+}

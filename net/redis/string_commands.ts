@@ -1,0 +1,188 @@
+/** The Redis commands for string values, including those that treat the string as a number, such as INCR. */
+
+import type { Expiry } from "../../actors/messages/change.ts";
+import { int64In, unitsIn } from "../../actors/dynamo/object/decimal.ts";
+import {
+  ALL_KEYS,
+  type Arguments,
+  type Command,
+  type Commands,
+  int64Argument,
+  integerIn,
+  reads,
+  SYNTAX_ERROR,
+  word,
+  writes,
+} from "./resp_command.ts";
+import { latin1 } from "./command_reader.ts";
+import { expiryIn, isTimeOption } from "./expiry_commands.ts";
+import { gather } from "./gather.ts";
+import { type Reply, ReplyError } from "./reply.ts";
+import type { Session } from "./session.ts";
+import { change, read, readAs, write } from "./store.ts";
+
+interface SetOptions {
+  readonly when: "always" | "absent" | "present";
+  readonly wantsOld: boolean;
+  readonly keepsExpiry: boolean;
+  readonly expiry: Expiry;
+}
+
+const PLAIN: SetOptions = { when: "always", wantsOld: false, keepsExpiry: false, expiry: {} };
+
+function setOptionsIn(client: Session, options: Arguments): SetOptions {
+  let when: SetOptions["when"] = "always";
+  let wantsOld = false;
+  let keepsExpiry = false;
+  let expiry: Expiry | null = null;
+  for (let at = 0; at < options.length; at++) {
+    const option = word(options[at]);
+    if ((option === "nx" || option === "xx") && when === "always") {
+      when = option === "nx" ? "absent" : "present";
+    } else if (option === "get" && !wantsOld) wantsOld = true;
+    else if (option === "keepttl" && !keepsExpiry && expiry === null) keepsExpiry = true;
+    else if (isTimeOption(option) && !keepsExpiry && expiry === null && at + 1 < options.length) {
+      expiry = { expiresMs: expiryIn(client, "set", option, options[++at]) };
+    } else throw new ReplyError(SYNTAX_ERROR);
+  }
+  return { when, wantsOld, keepsExpiry, expiry: expiry ?? {} };
+}
+
+function set(client: Session, parameters: Arguments): Promise<Reply> {
+  const key = parameters[0]!;
+  const value = parameters[1]!;
+  const { when, wantsOld, keepsExpiry, expiry } = parameters.length === 2
+    ? PLAIN
+    : setOptionsIn(client, parameters.slice(2));
+  if (when === "always" && !wantsOld && !keepsExpiry) return write(client, key, value, expiry);
+  return change(client, key, { kind: "set", value, when, keepsExpiry, ...expiry })
+    .then(({ isWritten, answer }) => wantsOld ? answer : isWritten ? "OK" : null);
+}
+
+function get(client: Session, key: Uint8Array): Promise<Uint8Array | null> {
+  return readAs(client, key, (found) => found?.value ?? null);
+}
+
+/** Returns the part of a value that GETRANGE asks for. Negative positions count from the end. */
+function part(value: Uint8Array, first: number, last: number): Uint8Array {
+  const from = first < 0 ? Math.max(0, value.length + first) : first;
+  const to = last < 0 ? value.length + last : last;
+  return value.subarray(from, Math.max(from, to + 1));
+}
+
+async function getRange(client: Session, [key, first, last]: Arguments): Promise<Reply> {
+  // Clients may write "up to the end" as 2^63 - 1. JavaScript rounds this number, which does no harm.
+  const [from, to] = [Number(int64Argument(first)), Number(int64Argument(last))];
+  const found = await read(client, key!);
+  return found === null ? new Uint8Array(0) : part(found.value, from, to);
+}
+
+async function setAll(client: Session, items: Arguments): Promise<Reply> {
+  if (items.length % 2 > 0) throw new ReplyError("ERR wrong number of arguments for 'mset' command");
+  const places = Array.from({ length: items.length / 2 }, (_, index) => 2 * index);
+  // If a key is given twice, the last value counts.
+  const last = new Map(places.map((at) => [items[at]!.toHex(), at]));
+  await gather([...last.values()], (at) => write(client, items[at]!, items[at + 1]!));
+  return "OK";
+}
+
+async function getEx(client: Session, [key, ...options]: Arguments): Promise<Reply> {
+  const [name, time] = [word(options[0]), options[1]];
+  if (options.length === 0) return get(client, key!);
+  if (options.length === 1 && name === "persist") {
+    return (await change(client, key!, { kind: "expire", only: ["some"] })).answer;
+  }
+  if (options.length !== 2 || !isTimeOption(name)) throw new ReplyError(SYNTAX_ERROR);
+  const expiresMs = expiryIn(client, "getex", name, time);
+  return (await change(client, key!, { kind: "expire", only: [], expiresMs })).answer;
+}
+
+const SMALLEST = -(2n ** 63n);
+
+/** Make a command like INCRBY. `amountIn` returns the integer to add, given the argument after the key. */
+function adding(arity: number, summary: string, amountIn: (given?: Uint8Array) => bigint): Command {
+  return writes(arity, summary, async (client, [key, given]) => {
+    const amount = String(amountIn(given));
+    const { answer } = await change(client, key!, { kind: "increment", amount, isWhole: true });
+    const sum = latin1(answer!);
+    const whole = int64In(sum);
+    if (whole !== null) return whole;
+    // The sum is not a 64-bit integer, because another client has concurrently added a fraction or a huge number.
+    throw new ReplyError(`ERR the number was incremented, but the result is not a 64-bit integer: ${sum}`);
+  });
+}
+
+export const STRINGS: Commands = {
+  get: reads(2, "Returns the value of a key.", (client, parameters) => get(client, parameters[0]!)),
+  mget: reads(
+    -2,
+    "Returns the values of several keys. It is several GETs, not a snapshot.",
+    (client, keys) => gather(keys, (key) => get(client, key)),
+    ALL_KEYS,
+  ),
+  strlen: reads(2, "Returns the size of a value.", async (client, [key]) => {
+    return (await read(client, key!))?.value.length ?? 0;
+  }),
+  getrange: reads(4, "Returns a part of a value.", getRange),
+  substr: reads(4, "The same as GETRANGE.", getRange),
+  set: writes(-3, "Sets the value of a key. It replaces every write that was acknowledged before.", set),
+  setex: writes(4, "Sets a value that expires after some seconds.", (client, [key, time, value]) => {
+    return write(client, key!, value!, { expiresMs: expiryIn(client, "setex", "ex", time) });
+  }),
+  psetex: writes(4, "Sets a value that expires after some milliseconds.", (client, [key, time, value]) => {
+    return write(client, key!, value!, { expiresMs: expiryIn(client, "psetex", "px", time) });
+  }),
+  mset: writes(
+    -3,
+    "Sets several keys. It is several SETs: some may succeed although others fail.",
+    setAll,
+    [1, -1, 2],
+  ),
+  setnx: writes(3, "Sets a key if it does not exist.", async (client, [key, value]) => {
+    const set = { kind: "set", value: value!, when: "absent", keepsExpiry: false } as const;
+    return Number((await change(client, key!, set)).isWritten);
+  }),
+  getset: writes(3, "Sets a key, and returns its old value.", async (client, [key, value]) => {
+    const set = { kind: "set", value: value!, when: "always", keepsExpiry: false } as const;
+    return (await change(client, key!, set)).answer;
+  }),
+  getdel: writes(2, "Deletes a key, and returns its value.", async (client, [key]) => {
+    return (await change(client, key!, { kind: "delete" })).answer;
+  }),
+  append: writes(
+    3,
+    "Adds bytes at the end of a value. Returns its new size.",
+    async (client, [key, value]) => (await change(client, key!, { kind: "append", value: value! })).sizeBytes,
+  ),
+  setrange: writes(
+    4,
+    "Replaces a part of a value. Returns its new size.",
+    async (client, [key, at, value]) => {
+      const offset = integerIn(at);
+      if (offset < 0) throw new ReplyError("ERR offset is out of range");
+      return (await change(client, key!, { kind: "overwrite", offset, value: value! })).sizeBytes;
+    },
+  ),
+  getex: writes(
+    -2,
+    "Returns a value, and changes when it expires. Options: EX, PX, EXAT, PXAT, PERSIST.",
+    getEx,
+  ),
+  incr: adding(2, "Adds 1 to the integer that the value contains. Returns the sum.", () => 1n),
+  decr: adding(2, "Subtracts 1 from the integer that the value contains.", () => -1n),
+  incrby: adding(3, "Adds an integer of 64 bits.", int64Argument),
+  decrby: adding(3, "Subtracts an integer of 64 bits.", (given) => {
+    const amount = int64Argument(given);
+    if (amount === SMALLEST) throw new ReplyError("ERR decrement would overflow");
+    return -amount;
+  }),
+  incrbyfloat: writes(
+    3,
+    "Adds a number with a fraction to the number that the value contains.",
+    async (client, [key, given]) => {
+      const amount = latin1(given!);
+      if (unitsIn(amount) === null) throw new ReplyError("ERR value is not a valid float");
+      return (await change(client, key!, { kind: "increment", amount, isWhole: false })).answer;
+    },
+  ),
+};

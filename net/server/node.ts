@@ -1,0 +1,222 @@
+/** Starts a node: its port, its data directory, its identity, and its supervision tree (`actors/node/tree.ts`). */
+
+import { clearSnapshot } from "../../actors/node/backup.ts";
+import { openJournal, ringOf } from "../../actors/node/data_directory.ts";
+import type { NodeJournal } from "../../actors/node/node_journal.ts";
+import { backupProblem } from "../../actors/node/occupied.ts";
+import { Reserve, reserveDisk } from "../../storage/env/reserve.ts";
+import { nodeTree } from "../../actors/node/tree.ts";
+import { CountedLog } from "../../storage/env/counted_log.ts";
+import type { Endpoint, Environment, Network } from "../../storage/env/environment.ts";
+import type { ActorSystem } from "../../actors/runtime/system.ts";
+import { absolutePath, realEnvironment } from "../sockets/real_environment.ts";
+import type { Tracer } from "../../actors/runtime/tracing.ts";
+import type { EngineName } from "../../storage/engine/engines.ts";
+import { refuseSecondProcess } from "../../actors/node/saved_addresses.ts";
+import { openHttpOf } from "../http/http_options.ts";
+import { HttpPort } from "../http/http_port.ts";
+import { TraceExport } from "../http/trace_export.ts";
+import { RedisTls } from "../redis/redis_tls.ts";
+import { listen } from "../native/listener.ts";
+import { NODE_CORES } from "../../actors/node/cores.ts";
+import { PROTOCOL_VERSION, type Version } from "../../storage/util/protocol_version.ts";
+import { watchOwnAddress, whyAddressIsTaken } from "./own_address.ts";
+import { outsideOf, type Ports } from "./socket_actors.ts";
+import { LISTENER_CORE } from "../native/listener_options.ts";
+import { identify } from "../wire/greet.ts";
+import { drain, DRAIN_MS, LEFT, NodeState, REMOVED } from "../../actors/node/state.ts";
+import { type NodeOptions, secretProblem, settingsOf } from "../../actors/node/options.ts";
+import { type Materials, materialsOf, partsOf, VERSION } from "../../actors/node/parts.ts";
+import { formatAddress } from "../../storage/env/address.ts";
+import { renew, secured, secureNetworkOf } from "../wire/secured.ts";
+
+export { LEFT, REMOVED, VERSION };
+export type { EngineName, NodeOptions };
+
+const CORES = { ...NODE_CORES, listener: LISTENER_CORE };
+
+/** Functions of a node that a test replaces to simulate bugs. `version` makes the node speak an older protocol. */
+export type NodeCores =
+  & { readonly [Part in keyof typeof CORES]?: Partial<(typeof CORES)[Part]> }
+  & { readonly version?: Version };
+
+/** A running node. */
+export class Node implements AsyncDisposable {
+  /** The id of the node, which it keeps after a restart. */
+  readonly id: string;
+  /** The endpoint on which the node listens. */
+  readonly endpoint: Endpoint;
+  /** The address at which clients and other nodes reach this node, `host:port`. */
+  readonly address: string;
+  /** Resolves when the node has ended. `reason` is `stopped`, or a text that says why the node ended by itself. */
+  readonly terminated: Promise<{ reason: string }>;
+  readonly #system: ActorSystem;
+  readonly #state: NodeState;
+  readonly #http: HttpPort | null;
+  readonly #redisTls: RedisTls | null;
+  #stopping: Promise<void> | null = null;
+
+  /** @ignore */
+  private constructor(
+    { system, journal, state }: Materials,
+    { socket: { endpoint }, http, redisTls, traces }: Ports,
+    log: CountedLog,
+  ) {
+    this.#system = system;
+    this.#state = state;
+    this.#http = http;
+    this.#redisTls = redisTls;
+    this.id = state.facts.nodeId;
+    this.endpoint = endpoint;
+    this.address = state.facts.address;
+    this.terminated = system.terminated.then(async ({ reason }) => {
+      await traces?.close();
+      await journal.close().catch((error) =>
+        state.environment.log.error("the journal did not close", { error })
+      );
+      log.close();
+      return { reason: state.fenced ?? reason };
+    });
+  }
+
+  /**
+   * Start a node. Resolves when it serves requests. Rejects if an option, the directory or the port cannot be used.
+   * The other parameters are for denamo's own tests.
+   */
+  static async start(
+    options: NodeOptions = {},
+    environment?: Environment,
+    planted: object = {},
+  ): Promise<Node> {
+    const { version = PROTOCOL_VERSION, ...replaced } = planted as NodeCores;
+    const cores = coresWith(replaced);
+    const given = settingsOf(options);
+    // Make the path absolute: readers of logs and of `status` do not know the working directory of this process.
+    const settings = environment ? given : { ...given, path: absolutePath(given.path) };
+    const node = options.advertise ?? `${settings.host}:${settings.port}`;
+    const world = environment ?? realEnvironment({ ...options, node });
+    const problem = backupProblem(world.disk, settings.path);
+    if (problem !== null) throw new Error(problem);
+    const log = new CountedLog({ ...world, isVerbose: options.logLevel === "debug" });
+    const env = await secured({ ...world, log }, settings.keys);
+    const { advertise } = settings;
+    const taken = advertise === undefined ? null : await whyAddressIsTaken(env, advertise);
+    const socket = await listen(env.network, { host: settings.host, port: settings.port });
+    let journal: NodeJournal | null = null;
+    const reserve = new Reserve(env, settings.path, settings.reserveBytes);
+    try {
+      // A port that is in use is reported first. This check comes before the data directory is created.
+      if (taken !== null) throw new Error(taken);
+      journal = await openJournal(settings, { ...env, disk: reserveDisk(env.disk, reserve) });
+      clearSnapshot({ settings, environment: env });
+      const address = advertise ?? formatAddress(socket.endpoint);
+      const ring = await ringOf(settings, env, journal, address);
+      await refuseSecondProcess((at) => identify(env, at), journal, { ...settings, ring, address });
+      const state = new NodeState(settings, env, journal, address, ring, version);
+      const network = secureNetworkOf(env);
+      const prepared = { settings, env, isSimulated: environment !== undefined, cores, journal, reserve };
+      const materials = materialsOf(prepared, state, () => network?.authority ?? null);
+      if (network !== undefined) {
+        network.logIn = ({ name, password }) => materials.access.logIn(name, password);
+      }
+      const native = { socket, openNetwork: world.network, core: cores.listener };
+      return new Node(materials, await serve(materials, options, native), log);
+    } catch (error) {
+      socket.close();
+      await journal?.close().catch(() => {}); // the first error is the one to report
+      log.close();
+      throw error;
+    }
+  }
+
+  /**
+   * Use other secrets, or another certificate for HTTP and Redis, while the node serves. Processes that know none of
+   * the new secrets are disconnected. If the secrets cannot be used, the call rejects, and the node keeps the old ones.
+   */
+  async renew({ secrets = [], ...ports }: Pick<NodeOptions, "secrets" | "http" | "resp">): Promise<void> {
+    const problem = secretProblem(secrets);
+    if (problem !== null) throw new RangeError(problem);
+    if (secrets.length > 0) await renew(this.#state.environment, { secrets });
+    if (ports.http !== undefined) this.#http?.renew(ports.http);
+    this.#redisTls?.renew(ports);
+  }
+
+  /** Make an actor crash, as a bug would. For tests. */
+  crash(actor: string): void {
+    this.#system.crash(actor);
+  }
+
+  /**
+   * Stop the node. First waits until the requests under way are answered, for at most `drainMs`. When the promise
+   * resolves, everything that was acknowledged is on disk, and the data directory is unlocked.
+   */
+  stop(drainMs = DRAIN_MS): Promise<void> {
+    this.#stopping ??= this.#stop(drainMs);
+    return this.#stopping;
+  }
+
+  async #stop(drainMs: number): Promise<void> {
+    await drain(this.#state, this.#system, drainMs);
+    await this.#system.stop();
+    await this.terminated;
+  }
+
+  /** See {@link Node.stop}. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.stop();
+  }
+}
+
+/** Opens the node's HTTP port, if one is configured, and starts the node's actors. */
+async function serve(
+  materials: Materials,
+  { http: httpOptions, resp, tracing }: NodeOptions,
+  native: Pick<Ports, "socket" | "openNetwork" | "core">,
+): Promise<Ports> {
+  const { env, reserve, budget, state, tracer, system } = materials;
+  const redisTls = RedisTls.of({ resp, ...httpOptions && { http: httpOptions } });
+  const traces = tracing === undefined ? null : exportOf(tracing, env, native.openNetwork, tracer);
+  const openHttp = openHttpOf(httpOptions);
+  const http = httpOptions === undefined ? null : await HttpPort.open(httpOptions, env.log);
+  if (http !== null) http.hasUsers = materials.settings.keys.secrets.length > 0;
+  void system.terminated.then(() => http?.close());
+  if (openHttp !== null) {
+    env.log.warn("other machines can read this node's metrics without encryption", { open: openHttp });
+  }
+  const ports = { ...native, resp, redisTls, http, openHttp, traces };
+  await system.start(nodeTree(partsOf(materials, outsideOf(materials, ports))));
+  reserve.keep();
+  if (state.settings.advertise !== undefined) watchOwnAddress(state, system);
+  void system.terminated.then(() => reserve.stop());
+  void system.terminated.then(() => budget.close());
+  env.log.info("serving", {
+    address: state.facts.address,
+    node: state.facts.nodeId,
+    epoch: state.ring.epoch,
+  });
+  return ports;
+}
+
+function exportOf(
+  { endpoint, sample = 1 }: NonNullable<NodeOptions["tracing"]>,
+  { clock, log }: Environment,
+  network: Network,
+  tracer: Tracer,
+): TraceExport {
+  if (!(sample >= 0 && sample <= 1)) throw new RangeError(`tracing.sample: ${sample} is not between 0 and 1`);
+  tracer.sample = sample;
+  return new TraceExport({ endpoint, tracer, network, clock, log });
+}
+
+/** Returns the default decision functions, overridden by a test's faulty versions. Throws if a name is unknown. */
+function coresWith(replaced: Omit<NodeCores, "version">): typeof CORES {
+  const cores: Record<string, object> = { ...CORES };
+  for (const [part, functions] of Object.entries(replaced)) {
+    const unknown = Object.keys(functions).find((name) => !(name in (cores[part] ?? {})));
+    if (unknown !== undefined) {
+      throw new RangeError(`cannot override ${part}.${unknown}: a node has no such replaceable function`);
+    }
+    cores[part] = { ...cores[part], ...functions };
+  }
+  return cores as typeof CORES;
+}

@@ -1,0 +1,63 @@
+/**
+ * Keeps a node from running with the advertised address of another node. This happens if somebody copies a node's
+ * configuration or data directory to a second machine.
+ *
+ * A node that gets no answer at its own address still runs: its name may not be known to the DNS yet, or a router may
+ * not forward connections from the inside. It keeps checking, because the owner of the address may only be down.
+ */
+
+import type { Facts } from "../../actors/dynamo/gossip/facts.ts";
+import { end, type NodeState } from "../../actors/node/state.ts";
+import type { Environment, Timer } from "../../storage/env/environment.ts";
+import type { ActorSystem } from "../../actors/runtime/system.ts";
+import { errorMessage } from "../../actors/runtime/supervisor.ts";
+import { OTHER_SECRET } from "../../storage/env/real/system_calls.ts";
+import { HandshakeRefused, identify } from "../wire/greet.ts";
+
+/** The time between two checks of a running node that has not reached itself yet. */
+const CHECK_MS = 5_000;
+
+/**
+ * Returns an error message if a node answers at `address`; otherwise null. Call this before the node listens: then
+ * every node that answers is another one, even if it refuses the connection.
+ */
+export async function whyAddressIsTaken(
+  environment: Pick<Environment, "clock" | "network">,
+  address: string,
+): Promise<string | null> {
+  return await identify(environment, address).then((facts) => taken(address, facts), (error) => {
+    const isNode = error instanceof HandshakeRefused || errorMessage(error).includes(OTHER_SECRET);
+    return isNode ? taken(address, null) : null;
+  });
+}
+
+/** Connects to this node's advertised address until a node answers. Stops this node if that is another node. */
+export function watchOwnAddress(state: NodeState, system: ActorSystem): void {
+  const { environment, facts: { address, bootId } } = state;
+  let timer: Timer | null = environment.clock.after(CHECK_MS, () => void check(true));
+  const check = async (isFirst: boolean) => {
+    const answer = await identify(environment, address).catch(errorMessage);
+    if (timer === null) return;
+    if (typeof answer !== "string") {
+      if (answer.bootId !== bootId) end(state, system, taken(address, answer));
+      return;
+    }
+    if (isFirst) {
+      environment.log.warn("this node does not reach itself at its advertised address", {
+        address,
+        why: answer,
+      });
+    }
+    timer = environment.clock.after(CHECK_MS, () => void check(false));
+  };
+  void system.terminated.then(() => {
+    timer?.cancel();
+    timer = null;
+  });
+}
+
+function taken(address: string, facts: Facts | null): string {
+  const which = facts === null ? "" : ` (node ${facts.nodeId} of the cluster ${facts.cluster})`;
+  return `advertise: another node answers at ${address}${which}; set advertise to the address of this machine, ` +
+    "and do not use a copy of that node's data directory";
+}

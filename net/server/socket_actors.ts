@@ -1,0 +1,187 @@
+/** Creates the actors of a node that use sockets, and connects them with the rest of the node. */
+
+import type { NodeId } from "../../actors/dynamo/object/ids.ts";
+import type { CoordinatorProtocol, PortProtocol } from "../../actors/messages/coordinator_protocol.ts";
+import type { GossiperProtocol } from "../../actors/messages/gossiper_protocol.ts";
+import type { LeadProtocol } from "../../actors/messages/lead_protocol.ts";
+import type { KeyListerProtocol } from "../../actors/messages/listing_protocol.ts";
+import type { NodeOptions } from "../../actors/node/options.ts";
+import type { OperatorActorProtocol } from "../../actors/messages/operator_protocol.ts";
+import { NOT_REACHED, notReached, probe } from "../../actors/admin/reach.ts";
+import type { Facts } from "../../actors/dynamo/gossip/facts.ts";
+import { isLeaving } from "../../actors/dynamo/ring/moves.ts";
+import type { Listener, Network } from "../../storage/env/environment.ts";
+import type { AnyActorSpec } from "../../actors/runtime/actor.ts";
+import { processFigures } from "../../storage/env/real/process.ts";
+import { http } from "../http/http_actor.ts";
+import { dashboardOf } from "../http/http_options.ts";
+import type { HttpPort } from "../http/http_port.ts";
+import type { TraceExport } from "../http/trace_export.ts";
+import { listener } from "../native/listener.ts";
+import { peers, type PeersProtocol } from "../native/peers.ts";
+import { end } from "../../actors/node/state.ts";
+import { askAt } from "../native/operator_requests.ts";
+import { RequestFigures } from "../../actors/kv/request_metrics.ts";
+import { redisPort } from "../redis/redis_port.ts";
+import type { RedisTls } from "../redis/redis_tls.ts";
+import { ControlCodec } from "../wire/control_codec.ts";
+import { identify } from "../wire/greet.ts";
+import type { Refused } from "../wire/messages/handshake_messages.ts";
+import { CONTROL } from "../wire/registry.ts";
+import { secureNetworkOf } from "../wire/secured.ts";
+import {
+  duplicate,
+  type Materials,
+  onForgotten,
+  onRemoved,
+  type Outside,
+  VERSION,
+} from "../../actors/node/parts.ts";
+import type { LISTENER_CORE } from "../native/listener_options.ts";
+
+/** The ports of a node, and its connection to a collector of traces. */
+export interface Ports {
+  readonly socket: Listener;
+  readonly core: typeof LISTENER_CORE;
+  /** The plain network, without the encryption layer that members use among themselves. */
+  readonly openNetwork: Network;
+  readonly resp: NodeOptions["resp"];
+  /** The certificate of the Redis port. Null if the port has none. */
+  readonly redisTls: RedisTls | null;
+  readonly http: HttpPort | null;
+  /** The HTTP address that other machines can use without encryption; null if there is none. */
+  readonly openHttp: string | null;
+  /** Sends traces to a collector. Null if no collector is configured. */
+  readonly traces: TraceExport | null;
+}
+
+export function outsideOf(materials: Materials, ports: Ports): Outside {
+  const { env, access, state, system } = materials;
+  const { socket, http: httpPort, openHttp, traces, core } = ports;
+  const figures = new RequestFigures();
+  const { facts } = state;
+  const others = otherPorts(materials, ports, figures);
+  state.ports = ["listener", ...others.map(({ name }) => name)];
+  state.dial = (member) => void system.ref<PeersProtocol>("peers").tell("heard", { node: member });
+  const control = new ControlCodec(CONTROL, () => env.clock.now());
+  const onBusy = (node: NodeId) =>
+    void system.ref<CoordinatorProtocol>("coordinator").tell("peerBusy", { node });
+  const otherNodes: Outside["others"] = {
+    ask: (...request) => askAt(env, ...request),
+    async identify(at) {
+      const { nodeId: node, startNumber, address, clusterId } = await identify(env, at);
+      return { node, life: startNumber, address, clusterId };
+    },
+  };
+  const checkAddress = async ({ nodeId: id, address }: Facts): Promise<Refused | null> => {
+    const member = state.ring.members.find((one) => one.id === id);
+    if (member === undefined || state.addresses.of(member) === address) return null;
+    const why = await probe(otherNodes, { id, address });
+    return why === null ? null : { code: NOT_REACHED, message: notReached(facts.address, address, why) };
+  };
+  return {
+    dashboard: httpPort && dashboardOf(httpPort.options, facts.address),
+    others: otherNodes,
+    onRequest: (elapsedMs) => figures.durations.observe(elapsedMs),
+    status: () => ({
+      openHttp,
+      certificates: [httpPort, ports.redisTls].find((port) => port?.certificates.length)?.certificates ?? [],
+      traces: traces?.status ?? null,
+    }),
+    peers: peers({
+      facts,
+      control,
+      currentRing: () => state.ring,
+      addressOf: (member) => state.addresses.of(member),
+      checkAddress,
+      onIntroduced: (member) => state.onIntroduced(member),
+      setTransport: (transport) => {
+        state.transport = transport;
+        system.setTransport(transport);
+      },
+      onBusy,
+      onPeer: (member, event, code, forgotten = null) => {
+        if (state.isDuplicate(member, code)) {
+          end(state, system, `${duplicate(state)}, as member ${member} reports`);
+        }
+        if (code === NOT_REACHED) state.notReachedBy.add(member);
+        else state.notReachedBy.delete(member);
+        if (forgotten !== null) void onForgotten(materials, forgotten);
+        // A node that was removed from the cluster while it was down finds out when a member refuses its connection.
+        if (code === "removed") onRemoved(materials, isLeaving(state.ring, facts.nodeId));
+        if (event === "connected") {
+          void state.trust.note({ kind: "accepted", member });
+          return void system.ref<GossiperProtocol>("gossiper").tell("accepted", { member });
+        }
+        system.ref<CoordinatorProtocol>("coordinator").tell("peerLost", { node: member });
+        system.ref<LeadProtocol>("lead").tell("peerLost", { node: member });
+        system.ref<KeyListerProtocol>("key_lister").tell("peerLost", { node: member });
+      },
+    }),
+    listeners: [
+      listener({
+        facts,
+        control,
+        endpoint: socket.endpoint,
+        socket,
+        deliver: (envelope) => system.deliver(envelope),
+        send: (envelope) => state.transport?.send(envelope) ?? false,
+        checkAddress,
+        onIntroduced: async (peer) => {
+          state.onIntroduced(peer);
+          if (facts.isMember(peer.nodeId)) await state.starts.onIntroduced(peer);
+        },
+        onPeer: state.dial,
+        onBusy,
+        isCurrent: (user) => access.isCurrent(user),
+        figures,
+        sealKeys: () => secureNetworkOf(env)?.sealKeys ?? [],
+        onOtherCluster: (known) => {
+          if (state.ring.members.length === 1) {
+            system.ref<OperatorActorProtocol>("operator").tell("contacted", { known });
+          }
+        },
+        onAbandoned: () => {
+          for (const name of ["lead", ...others.map(({ name }) => name)]) {
+            system.ref<PortProtocol>(name).tell("abandoned", {});
+          }
+        },
+        onDuplicate: (member, at) => env.log.error("two processes use the same node id", { member, at }),
+        setHearing: (silentMs) => state.silentMs = silentMs,
+        about: () => state.about(),
+        core,
+      }),
+      ...others,
+    ],
+  };
+}
+
+/** The actors that serve HTTP and Redis clients. */
+function otherPorts(
+  { settings, env, isSimulated, access, state }: Materials,
+  { openNetwork, http: httpPort, resp, redisTls }: Ports,
+  figures: RequestFigures,
+): readonly AnyActorSpec[] {
+  const { nodeId: node, address } = state.facts;
+  const sealKeys = () => secureNetworkOf(env)?.sealKeys ?? [];
+  const common = { version: VERSION, address, access, figures, sealKeys };
+  const ports: AnyActorSpec[] = [];
+  if (httpPort !== null) {
+    ports.push(http({ ...common, port: httpPort, whyNotReady: () => state.whyNotReady() }));
+  }
+  if (resp !== undefined) {
+    ports.push(redisPort({
+      ...common,
+      node,
+      endpoint: { host: resp.host ?? "127.0.0.1", port: resp.port },
+      tls: redisTls,
+      network: openNetwork,
+      ring: () => state.ring,
+      hasUsers: settings.keys.secrets.length > 0,
+      wallMs: state.wallMs,
+      about: () => state.about(),
+      memoryBytes: () => isSimulated ? 0 : processFigures().residentBytes,
+    }));
+  }
+  return ports;
+}

@@ -1,0 +1,54 @@
+/** Makes a `node:net` or `node:http` server listen again if it has stopped accepting connections. */
+
+import type { ListenOptions, Server, Socket } from "node:net";
+import type { Network } from "../../storage/env/environment.ts";
+import { RealClock } from "../../storage/env/real/clock.ts";
+
+/** After this long without a new connection, the process connects to itself to test that its server still works. */
+const QUIET_MS = 5_000;
+const CALL_MS = 1_000;
+
+const clock = new RealClock();
+
+/**
+ * Keep a server reachable. With Deno 2.9, a server that once had no file descriptor left for a connection may never
+ * accept a connection again. So this process connects to its own server when nobody else has connected for a while. If
+ * this test connection is not accepted, the server is closed and listens again. If there are more than `most`
+ * connections, the oldest one is closed. Call the returned function to stop these checks.
+ */
+export function guard(
+  server: Server,
+  address: ListenOptions & { readonly host: string; readonly port: number },
+  network: Pick<Network, "connect">,
+  most = Infinity,
+): () => void {
+  const connections = new Set<Socket>();
+  let hasHeard = false;
+  server.on("connection", (socket) => {
+    hasHeard = true;
+    connections.add(socket);
+    socket.once("close", () => connections.delete(socket));
+    if (connections.size > most) connections.values().next().value!.destroy();
+  });
+  server.on("error", () => {}); // ignore it: no file descriptor was left for a connection
+  const { host, port } = address;
+  const own = { host: host === "0.0.0.0" ? "127.0.0.1" : host === "::" ? "::1" : host, port };
+  const look = () => {
+    if (hasHeard) return wait();
+    network.connect(own, CALL_MS).then(
+      (call) => call.close(),
+      // If the test connection failed for lack of a descriptor or port, do not conclude that the server is broken.
+      ({ code }) => void (hasHeard ||= code === "exhausted"),
+    );
+    timer = clock.after(CALL_MS, () => {
+      if (!hasHeard) server.close().listen(address);
+      wait();
+    });
+  };
+  const wait = () => {
+    hasHeard = false;
+    timer = clock.after(QUIET_MS, look);
+  };
+  let timer = clock.after(QUIET_MS, look);
+  return () => timer.cancel();
+}

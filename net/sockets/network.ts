@@ -1,0 +1,174 @@
+/** TCP connections. */
+
+import {
+  type Connection,
+  type Endpoint,
+  type Listener,
+  type Network,
+  NetworkError,
+  SIMULATED_DOMAIN,
+} from "../../storage/env/environment.ts";
+import { RealClock } from "../../storage/env/real/clock.ts";
+import { spareDescriptors } from "../../storage/env/real/descriptors.ts";
+import { ReadRounds } from "./fair_reads.ts";
+import { asNetworkError } from "../../storage/env/real/system_calls.ts";
+
+/** Schedules the reads of busy client connections fairly. One scheduler serves all nodes in the process. */
+const rounds = new ReadRounds(new RealClock());
+
+function endpointOf(address: Deno.NetAddr): Endpoint {
+  return { host: address.hostname, port: address.port };
+}
+
+class RealConnection implements Connection {
+  readonly remote: Endpoint;
+  readonly #socket: Deno.Conn<Deno.NetAddr>;
+  #open = true;
+  #takesTurns = false;
+
+  constructor(socket: Deno.Conn<Deno.NetAddr>) {
+    this.#socket = socket;
+    this.remote = endpointOf(socket.remoteAddr);
+    if ("setNoDelay" in socket) tune(socket as Deno.TcpConn);
+  }
+
+  takeTurns(): void {
+    if (!this.#open || this.#takesTurns) return;
+    this.#takesTurns = true;
+    rounds.connections++;
+  }
+
+  read(into: Uint8Array): Promise<number | null> {
+    const round = this.#takesTurns ? rounds.onRead() : null;
+    return round === null ? this.#read(into) : round.then(() => this.#read(into));
+  }
+
+  #read(into: Uint8Array): Promise<number | null> {
+    if (!this.#open) return Promise.resolve(null);
+    return this.#socket.read(into).catch((error) => {
+      if (!this.#open) return null;
+      throw asNetworkError("receive", error);
+    });
+  }
+
+  write(bytes: Uint8Array): Promise<number> {
+    if (!this.#open) return Promise.reject(new NetworkError("closed", "the connection is closed"));
+    const written = this.#socket.write(bytes);
+    if (this.#takesTurns) rounds.onWrite(written);
+    return written.catch((error) => {
+      if (!this.#open) throw new NetworkError("closed", "the connection is closed");
+      throw asNetworkError("send", error);
+    });
+  }
+
+  close(): void {
+    if (!this.#open) return;
+    this.#open = false;
+    if (this.#takesTurns) rounds.connections--;
+    this.#socket.close();
+    spareDescriptors.refill();
+  }
+}
+
+function tune(socket: Deno.TcpConn): void {
+  socket.setNoDelay(true); // each write is already a whole batch, so waiting for more data only adds latency
+  socket.setKeepAlive(true);
+}
+
+class RealListener implements Listener {
+  readonly endpoint: Endpoint;
+  readonly #listener: Deno.TcpListener;
+  #open = true;
+
+  constructor(listener: Deno.TcpListener) {
+    this.#listener = listener;
+    this.endpoint = endpointOf(listener.addr);
+    spareDescriptors.acquire();
+  }
+
+  get missing(): number {
+    return spareDescriptors.missing;
+  }
+
+  async accept(): Promise<Connection> {
+    const closed = () => new NetworkError("closed", "the listener is closed");
+    if (!this.#open) throw closed();
+    try {
+      return adopt(await spareDescriptors.useForSocket(() => this.#listener.accept()));
+    } catch (error) {
+      throw this.#open ? asNetworkError("accept", error) : closed();
+    }
+  }
+
+  close(): void {
+    if (!this.#open) return;
+    this.#open = false;
+    this.#listener.close();
+    spareDescriptors.release();
+  }
+}
+
+/** Create the connection for a new socket. Throws `reset` if the other side has already closed it. */
+function adopt(socket: Deno.Conn<Deno.NetAddr>): RealConnection {
+  try {
+    return new RealConnection(socket);
+  } catch (error) {
+    socket.close();
+    throw new NetworkError("reset", `the other side closed the connection at once: ${error}`);
+  }
+}
+
+/**
+ * Whether a socket is connected to itself. This can happen if a process connects to a port of its own machine on which
+ * nobody listens: if the kernel chooses the same port for the connecting side, the connection succeeds (TCP's
+ * simultaneous open). A node tries again and again to connect to a member that is down, so this will happen some day.
+ */
+function isToItself({ localAddr, remoteAddr }: Deno.TcpConn): boolean {
+  return localAddr.port === remoteAddr.port && localAddr.hostname === remoteAddr.hostname;
+}
+
+/** Adds TLS to a new connection. When the signal aborts, this function must give up and close the connection. */
+type Secure = (socket: Deno.TcpConn, signal: AbortSignal) => Promise<Deno.Conn<Deno.NetAddr>>;
+
+export class RealNetwork implements Network {
+  constructor(readonly secure: Secure = (socket) => Promise.resolve(socket)) {}
+
+  listen(endpoint: Endpoint): Promise<Listener> {
+    try {
+      const listener = Deno.listen({ hostname: endpoint.host, port: endpoint.port });
+      return Promise.resolve(new RealListener(listener));
+    } catch (error) {
+      return Promise.reject(asNetworkError("listen", error));
+    }
+  }
+
+  async connect(endpoint: Endpoint, timeoutMs: number): Promise<Connection> {
+    const where = `${endpoint.host}:${endpoint.port}`;
+    if (endpoint.host.endsWith(SIMULATED_DOMAIN)) {
+      const advice = "to connect to a simulated node, call connect() of its cluster within run()";
+      throw new NetworkError(
+        "failed",
+        `${where} exists only in a simulation, like every name in ${SIMULATED_DOMAIN}; ${advice}`,
+      );
+    }
+    const abort = new AbortController();
+    const timer = setTimeout(() => abort.abort(), timeoutMs);
+    try {
+      const address = { hostname: endpoint.host, port: endpoint.port, signal: abort.signal };
+      const socket = await spareDescriptors.useForSocket(() => Deno.connect(address));
+      if (isToItself(socket)) {
+        socket.close();
+        throw new NetworkError("refused", `nobody listens on ${where}`);
+      }
+      tune(socket);
+      return adopt(await this.secure(socket, abort.signal));
+    } catch (error) {
+      if (abort.signal.aborted) {
+        throw new NetworkError("timeout", `${where} did not answer in ${timeoutMs} ms`);
+      }
+      throw asNetworkError("connect", error);
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+}

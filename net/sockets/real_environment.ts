@@ -1,0 +1,53 @@
+/** The real environment: implements {@link Environment} with Deno and the built-in modules of Node. */
+
+import type { Environment } from "../../storage/env/environment.ts";
+import { RealClock } from "../../storage/env/real/clock.ts";
+import { RealDisk } from "../../storage/env/real/disk.ts";
+import { type LogFormat, type LogLevel, logToStderr, realLog } from "../../storage/env/real/log.ts";
+import { RealNetwork } from "./network.ts";
+import { RealRandom } from "../../storage/env/real/random.ts";
+
+export type { LogFormat, LogLevel };
+export { logToStderr };
+export { absolutePath, removeDirectory, temporaryDirectory } from "../../storage/env/real/process.ts";
+
+/** The options of {@link realEnvironment}. */
+export interface RealOptions {
+  /** The name of the node on each line of its log. */
+  readonly node: string;
+  /** The lowest level of the lines that the node logs. Default `info`. */
+  readonly logLevel?: LogLevel;
+  /**
+   * Write the log of this process to standard error in this format (see {@link logToStderr}). If absent, the
+   * LogTape configuration of the application decides where the log goes. If the application has not configured
+   * LogTape, nothing is written.
+   */
+  readonly logFormat?: LogFormat;
+}
+
+/**
+ * Create an environment that uses this machine.
+ *
+ * @example
+ * ```ts
+ * import { realEnvironment } from "./real_environment.ts";
+ * import { assertEquals } from "@std/assert";
+ *
+ * const environment = realEnvironment({ node: "n1", logLevel: "warn" });
+ * const listener = await environment.network.listen({ host: "127.0.0.1", port: 0 });
+ * const connection = await environment.network.connect(listener.endpoint, 1000);
+ * assertEquals(connection.remote.port, listener.endpoint.port);
+ * connection.close();
+ * listener.close();
+ * ```
+ */
+export function realEnvironment(options: RealOptions): Environment {
+  if (options.logFormat) logToStderr(options.logFormat);
+  return {
+    clock: new RealClock(),
+    random: new RealRandom(),
+    disk: new RealDisk(),
+    network: new RealNetwork(),
+    log: realLog(options.node, options.logLevel ?? "info"),
+  };
+}

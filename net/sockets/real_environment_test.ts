@@ -1,0 +1,214 @@
+/**
+ * Tests behaviour that only the real environment has. `actors/simulated/conformance_test.ts` tests the behaviour
+ * that the real and the simulated environment share.
+ *
+ * @module
+ */
+
+import { DiskError, NetworkError } from "../../storage/env/environment.ts";
+import { assert, assertEquals, assertRejects, assertThrows } from "../../storage/util/testing/assert.ts";
+import { realEnvironment } from "./real_environment.ts";
+import { macrotask } from "../../storage/env/real/clock.ts";
+
+const environment = realEnvironment({ node: "test", logLevel: "silent" });
+const { clock, disk, network } = environment;
+
+async function inDirectory(test: (root: string) => Promise<void> | void): Promise<void> {
+  const root = await Deno.makeTempDir();
+  try {
+    await test(root);
+  } finally {
+    await Deno.remove(root, { recursive: true });
+  }
+}
+
+/** Run TypeScript in a new process that may open `files` descriptors, and return its output. */
+async function elsewhere(source: string, files = 1024): Promise<string> {
+  const module = new URL("./real_environment.ts", import.meta.url).href;
+  const code = `import { realEnvironment } from "${module}";
+    const { clock, disk, network } = realEnvironment({ node: "elsewhere" });
+    ${source}`;
+  const evaluate = `ulimit -n ${files} && exec "$0" eval "$1"`;
+  const { stdout } = await new Deno.Command("sh", {
+    args: ["-c", evaluate, Deno.execPath(), code],
+    stderr: "inherit",
+  })
+    .output();
+  return new TextDecoder().decode(stdout).trim();
+}
+
+Deno.test("real disk: a write to a full disk fails with `no-space`", async () => {
+  // This runs in a new process, because opening a device needs all permissions, and these tests do not have them.
+  const printed = await elsewhere(`
+    const full = disk.open("/dev/full", { write: true });
+    try { full.write(Uint8Array.of(1), 0); } catch (e) { console.log(e.code); }`);
+  assertEquals(printed, "no-space");
+});
+
+Deno.test("real disk: opening a symbolic link is `denied`; a lock in a missing directory is `not-found`", () =>
+  inDirectory((root) => {
+    disk.open(`${root}/data`, { write: true, create: true }).close();
+    Deno.symlinkSync(`${root}/data`, `${root}/link`);
+    const error = assertThrows(() => disk.open(`${root}/link`, { write: true }), DiskError);
+    assertEquals([error.code, error.path], ["denied", `${root}/link`]);
+    assertEquals(assertThrows(() => disk.lock(`${root}/x/lock`), DiskError).code, "not-found");
+  }));
+
+Deno.test("real disk: a lock excludes other processes until its holder releases it or ends", () =>
+  inDirectory(async (root) => {
+    const attempt =
+      `try { disk.lock("${root}/lock"); console.log("mine"); } catch (e) { console.log(e.code); }`;
+    const lock = disk.lock(`${root}/lock`);
+    assertEquals(await elsewhere(attempt), "locked");
+    lock.release();
+    assertEquals(await elsewhere(attempt), "mine"); // this process ends without releasing the lock
+    disk.lock(`${root}/lock`).release();
+  }));
+
+Deno.test("real disk: a released lock is free at once, even while the program starts processes", () =>
+  inDirectory(async (root) => {
+    // For a moment a new process also has all open files of its parent. So closing a file does not free its lock:
+    // the lock must be released.
+    const starter =
+      `for (let n = 0; n < 300; n++) new Deno.Command("true").outputSync(); postMessage("done");`;
+    const printed = await elsewhere(`
+      const worker = new Worker("data:text/javascript," + encodeURIComponent(${
+      JSON.stringify(starter)
+    }), { type: "module" });
+      let isDone = false;
+      worker.onmessage = () => isDone = true;
+      let refused = 0;
+      while (!isDone) {
+        for (let n = 0; n < 100; n++) try { disk.lock("${root}/lock").release(); } catch { refused++; }
+        await new Promise((resolve) => clock.after(0, resolve));
+      }
+      worker.terminate();
+      console.log(refused);`);
+    assertEquals(printed, "0");
+  }));
+
+Deno.test("real disk: only the owner can access new files and directories", () =>
+  inDirectory((root) => {
+    disk.makeDirectory(`${root}/d`);
+    disk.open(`${root}/d/f`, { write: true, create: true }).close();
+    assertEquals([`${root}/d`, `${root}/d/f`].map((path) => Deno.statSync(path).mode! & 0o777), [
+      0o700,
+      0o600,
+    ]);
+  }));
+
+Deno.test("FAULTS 67: when file descriptors run out, sockets are refused first, then reads of files, and writes last", async () => {
+  const printed = await elsewhere(
+    `
+    const listener = await network.listen({ host: "127.0.0.1", port: 0 });
+    const said = [listener.missing > 0];
+    await new Promise((resolve) => clock.after(0, resolve)); // Deno itself opens files in its first turn,
+    Deno.addSignalListener("SIGUSR1", () => {}); // and for the first signal
+    const others = []; // whatever else takes descriptors in this process
+    try { for (;;) others.push(Deno.openSync("/dev/null")); } catch { /* none is left */ }
+    const count = async (open) => {
+      const opened = [];
+      try { for (;;) opened.push(await open()); } catch (error) { said.push(opened.length > 0, error.code); }
+      return opened;
+    };
+    const sockets = await count(() => network.connect(listener.endpoint, 1000));
+    said.push(listener.missing > 0);
+    const reads = await count(() => disk.open("/dev/null"));
+    await count(() => disk.open("/dev/null", { write: true }));
+    others.pop().close();
+    sockets.pop().close();
+    reads.pop().close();
+    disk.open("/dev/null", { write: true });
+    others.forEach((other) => other.close());
+    said.push(listener.missing > 0);
+    console.log(said.join(" "));
+    Deno.exit();`,
+    100,
+  );
+  assertEquals(printed, "false true exhausted true true exhausted true exhausted false");
+});
+
+Deno.test("real network: accept() fails with `exhausted` while no file descriptor is free, and works again later", async () => {
+  const printed = await elsewhere(
+    `
+    const listener = await network.listen({ host: "127.0.0.1", port: 0 });
+    const mine = await network.connect(listener.endpoint, 1000);
+    const files = [];
+    try { for (;;) files.push(disk.open("/dev/null", { write: true })); } catch { /* none is left */ }
+    const said = [];
+    const note = (promise) => promise.then(() => said.push("ok"), (error) => said.push(error.code));
+    await note(listener.accept());
+    files.forEach((file) => file.close());
+    await note(listener.accept());
+    console.log(said.join(" "));
+    Deno.exit();`,
+    100,
+  );
+  assertEquals(printed, "exhausted ok");
+});
+
+Deno.test("real network: connect() fails with `timeout` if the other side does not answer", async () => {
+  const listener = Deno.listen({ hostname: "127.0.0.1", port: 0, tcpBacklog: 1 });
+  const endpoint = { host: "127.0.0.1", port: listener.addr.port };
+  const attempts = await Promise.allSettled([1, 2, 3, 4].map(() => network.connect(endpoint, 50)));
+  const failures = attempts.filter((attempt) => attempt.status === "rejected").map(({ reason }) => reason);
+  for (const attempt of attempts) if (attempt.status === "fulfilled") attempt.value.close();
+  listener.close();
+  assert(failures.length > 0, "a backlog of one takes four");
+  assert(
+    failures.every((error) => error instanceof NetworkError && error.code === "timeout"),
+    String(failures),
+  );
+});
+
+Deno.test("real network: connecting to an unknown host name fails", async () => {
+  const error = await assertRejects(
+    () => network.connect({ host: "no.such.invalid", port: 1 }, 2000),
+    NetworkError,
+  );
+  assert(error.code === "failed" || error.code === "timeout");
+});
+
+Deno.test("turn: macrotask() resolves after all microtasks, and does not wait for pending timers", async () => {
+  const said: string[] = [];
+  const timer = clock.after(1000, () => said.push("timer"));
+  const chain = async () => {
+    for (let i = 0; i < 100; i++) await Promise.resolve();
+    said.push("microtasks");
+  };
+  chain();
+  await macrotask();
+  said.push("macrotask");
+  timer.cancel();
+  assertEquals(said, ["microtasks", "macrotask"]);
+});
+
+/** Prepares a new network namespace, in which outgoing connections can use only four ports. */
+const FOUR_PORTS = "ip link set lo up && echo 40000 40003 > /proc/sys/net/ipv4/ip_local_port_range";
+
+Deno.test("real network: connect() fails if nobody listens, even if the system connects the socket to itself", async (t) => {
+  const run = (command: string, ...args: string[]) =>
+    new Deno.Command("unshare", {
+      args: ["-rn", "sh", "-c", `${FOUR_PORTS} && ${command}`, ...args],
+      stderr: "null",
+    })
+      .output().catch(() => null);
+  const isAllowed = (await run("true"))?.success === true; // some machines do not let users create networks
+  await t.step({
+    name: "in a network of four ports",
+    ignore: !isAllowed,
+    fn: async () => {
+      const module = new URL("./real_environment.ts", import.meta.url).href;
+      const code = `import { realEnvironment } from "${module}";
+        const { network } = realEnvironment({ node: "elsewhere" });
+        const codes = new Set();
+        for (let port = 40000; port < 40004; port++) for (let i = 0; i < 20; i++) {
+          const connecting = network.connect({ host: "127.0.0.1", port }, 1000);
+          codes.add(await connecting.then(() => "connected", (error) => error.code));
+        }
+        console.log([...codes].join());`;
+      const output = await run('exec "$0" eval "$1"', Deno.execPath(), code);
+      assertEquals(new TextDecoder().decode(output!.stdout).trim(), "refused");
+    },
+  });
+});

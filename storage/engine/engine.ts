@@ -1,0 +1,237 @@
+/**
+ * The interface between the replica store and a storage engine.
+ *
+ * An engine maps (partition, key) to a record: opaque bytes. It knows nothing of versions or clocks, and a tombstone is
+ * a record like any other. `memory`, `bitcask` and `lsm` implement this interface, and one conformance suite
+ * (`storage/testing/`) checks all of them.
+ *
+ * @module
+ */
+
+import { LIMITS } from "../util/limits.ts";
+
+/** A change of one key. The engine may keep the arrays, so do not change them afterwards. */
+export interface Change {
+  readonly partition: number;
+  readonly key: Uint8Array;
+  /** The new record; null removes the key. */
+  readonly record: Uint8Array | null;
+}
+
+/** @throws {RangeError} when the changes of one write exceed a limit */
+export function checkChanges(changes: readonly Change[]): void {
+  let sizeBytes = 0;
+  for (const { partition, key, record } of changes) {
+    if (key.length === 0 || key.length > LIMITS.storedKeyBytes) {
+      throw new RangeError(`a key must have 1 to ${LIMITS.storedKeyBytes} bytes, not ${key.length}`);
+    }
+    if (!Number.isInteger(partition) || partition < 0 || partition >= LIMITS.partitions) {
+      throw new RangeError(`a partition must be 0 to ${LIMITS.partitions - 1}, not ${partition}`);
+    }
+    sizeBytes += key.length + (record?.length ?? 0);
+  }
+  if (sizeBytes > LIMITS.batchBytes) {
+    throw new RangeError(`one write may have at most ${LIMITS.batchBytes} bytes`);
+  }
+}
+
+/** A key and its record, as a scan returns them. Do not change them. */
+export interface Entry {
+  readonly key: Uint8Array;
+  readonly record: Uint8Array;
+}
+
+/** The range and the limits of a scan. Keys come in ascending byte order, with bytes compared as unsigned numbers. */
+export interface ScanOptions {
+  readonly partition: number;
+  /** Return only keys that are greater than this one. Default: begin with the first key. */
+  readonly after?: Uint8Array;
+  /** Return at most this many entries (at least 1). */
+  readonly limit: number;
+  /** Largest size of a page: its keys and records together. The first entry is returned even if it is larger. */
+  readonly limitBytes: number;
+  /** If set, a scan reports damage to this callback and skips the affected keys. Otherwise damage fails the scan. */
+  readonly onDamaged?: (error: EngineError) => void;
+}
+
+export interface ScanPage {
+  readonly entries: readonly Entry[];
+  /** Whether this is the last page: the partition has no keys after it. */
+  readonly done: boolean;
+}
+
+/** The state of an engine. Sizes are bytes. */
+export interface EngineStats {
+  /** `memory`, `bitcask` or `lsm`. */
+  readonly engine: string;
+  /** Number of live keys. The LSM engine may overcount, because it counts overwritten records until compaction. */
+  readonly keys: number;
+  /** Size of all live keys and records. `lsm` may report more, because it also counts overwritten records. */
+  readonly liveBytes: number;
+  /** Bytes on disk. */
+  readonly diskBytes: number;
+  /** Bytes on disk that no live key needs. */
+  readonly deadBytes: number;
+  /** Files on disk. */
+  readonly files: number;
+  /** Bytes that compaction still has to rewrite. */
+  readonly compactionDebtBytes: number;
+  /** Number of damaged files that {@link Engine.mend} has not rewritten yet. */
+  readonly damagedFiles: number;
+  /** The average number of writes per disk sync since the store was opened. 0 before the first sync. */
+  readonly writesPerSync: number;
+  /** Why the engine refuses writes (`poisoned: …`, `full: …`, `exhausted: …`). Null while it accepts them. */
+  readonly refusing: string | null;
+}
+
+/** One damaged part of a file. It was found when the store was opened, or by {@link Engine.verify}. */
+export interface Damage {
+  /**
+   * `torn-tail`: the end of a log is damaged. Probably a crash has interrupted a write that was not acknowledged yet.
+   * In rare cases the last acknowledged writes are lost. `corrupt`: durable data is lost. `rebuilt`: nothing is lost,
+   * because the damaged part, such as a hint file, could be restored from other data.
+   */
+  readonly kind: "torn-tail" | "corrupt" | "rebuilt";
+  readonly path: string;
+  readonly offset: number;
+  readonly detail: string;
+}
+
+/**
+ * Why an engine refused a call:
+ *
+ * - `poisoned`: a write or a sync failed. The engine writes nothing more until a new process opens the store.
+ * - `full`: no disk space is left. `exhausted`: no file descriptor or no memory is left. The engine recovers from both
+ *   by itself; {@link passes} tests for these two codes.
+ * - `corrupt`: data on disk is damaged or missing. `io`: the disk failed in another way.
+ * - `closed`: the engine has been closed.
+ * - `overloaded`: too many bytes wait to be written; try again later.
+ * - `locked`: another process has the store open.
+ * - `newer`: a later release wrote the store; nothing was changed.
+ */
+export type EngineErrorCode =
+  | "poisoned"
+  | "full"
+  | "exhausted"
+  | "corrupt"
+  | "io"
+  | "closed"
+  | "overloaded"
+  | "locked"
+  | "newer"
+  /** A file was written by an older release, in a format that this release does not read. */
+  | "older";
+
+/** The error that engine calls throw or reject with. */
+export class EngineError extends Error {
+  override readonly name = "EngineError";
+
+  constructor(readonly code: EngineErrorCode, detail: string) {
+    super(detail);
+  }
+}
+
+/** Whether this error is temporary (`full` or `exhausted`). The engine then recovers from it by itself. */
+export function passes(error: unknown): error is EngineError & { readonly code: "full" | "exhausted" } {
+  return error instanceof EngineError && (error.code === "full" || error.code === "exhausted");
+}
+
+export function isDamage(error: unknown): error is EngineError {
+  return error instanceof EngineError && error.code === "corrupt";
+}
+
+/** When writes are synced. `always`: before they are acknowledged. `never`: they are acknowledged without a sync. */
+export type SyncPolicy = "always" | "never" | {
+  /** Acknowledge a write at once, and sync it at most this many milliseconds later. */
+  readonly intervalMs: number;
+};
+
+/** Limits how fast an engine rewrites its files. An engine that falls far behind with this work ignores the limit. */
+export interface Pace {
+  /** Returns whether the engine may rewrite this many bytes now. If not, the engine asks again a little later. */
+  trySpend(sizeBytes: number): boolean;
+}
+
+/** Says when {@link Engine.reclaim} frees space. */
+export interface ReclaimOptions {
+  /** Files are rewritten if at least this fraction of them, above 0 and at most 1, is dead. */
+  readonly deadShare: number;
+  /** A log or a store with fewer dead bytes than this may stay as it is. */
+  readonly deadBytes: number;
+}
+
+/** A store of records. It has a single owner: two actors never share an engine. */
+export interface Engine {
+  /**
+   * The store's id: 16 random bytes as 32 hex digits. Null if the engine keeps nothing on disk. The id changes if
+   * opening the store reveals lost data. A caller can compare it with a saved id to detect lost or replaced files.
+   */
+  readonly storeId: string | null;
+  /**
+   * Apply all changes or none. When the call returns, {@link Engine.get} already returns the new records. The promise
+   * resolves when the changes are durable (see {@link SyncPolicy}). Writes of one turn of the event loop share one
+   * sync, and may share one promise.
+   *
+   * @throws {EngineError} at once if the engine refuses writes; then no change is applied. The promise rejects if the
+   * changes were applied, but could not be made durable. If it rejects with `full` or `exhausted`, the engine makes the
+   * changes durable as soon as it can. If it rejects with another code, only a restart shows whether the changes are on
+   * disk.
+   * @throws {RangeError} if the changes of one call add up to more than `LIMITS.batchBytes`
+   */
+  write(changes: readonly Change[]): Promise<void>;
+  /** Returns null if the key has no record. @throws {EngineError} `corrupt` or `io` if its record cannot be read */
+  get(partition: number, key: Uint8Array): Uint8Array | null;
+  /**
+   * Return one page of a partition, in key order. The page shows the state at a single moment. To get the next page,
+   * pass the last key of this page as `after`.
+   *
+   * @throws {EngineError} `io`; `corrupt` if data is damaged and {@link ScanOptions.onDamaged} is absent
+   */
+  scan(options: ScanOptions): ScanPage | Promise<ScanPage>;
+  /** The partitions that have at least one key, in ascending order. */
+  partitions(): number[];
+  /** The number of keys in a partition. The LSM engine may overcount; see {@link EngineStats.keys}. */
+  count(partition: number): number;
+  /** Remove every key of a partition. Resolves when the removal is durable. */
+  dropPartition(partition: number): Promise<void>;
+  /** Make all earlier writes durable, whatever the sync policy is. */
+  sync(): Promise<void>;
+  stats(): EngineStats;
+  /** Read the whole store and return the damage in it. `onProgress` is called with the finished fraction, 0 to 1. */
+  verify(onProgress?: (fraction: number) => void): Promise<readonly Damage[]>;
+  /** Free the disk space that no live key needs, as far as possible. Rejects if this fails; no data is lost then. */
+  compact(onProgress?: (fraction: number) => void): Promise<void>;
+  /**
+   * Free the space of overwritten and removed records where that is worth the work, in steps that each need little free
+   * space. The owner calls this regularly, because an engine cleans up by itself only while it gets many writes. A call
+   * costs nothing if the store has not changed. Rejects if it fails; no data is lost then.
+   */
+  reclaim?(options: ReclaimOptions): Promise<void>;
+  /** The partitions that have data in damaged files. {@link Engine.mend} rewrites these files. */
+  damaged?(): readonly number[];
+  /**
+   * Replace damaged files by new ones, which have all records that can still be read. Engines without this method do
+   * not need it: the next write of a key replaces its damaged record.
+   *
+   * Records that cannot be read are lost. {@link Engine.get} may then return an older record of the same key, even if
+   * the key was removed. So before the engine replaces the files, it calls `onLoss` with the partitions that lose
+   * records. If `onLoss` resolves to false, nothing is changed.
+   */
+  mend?(onLoss: (partitions: readonly number[]) => Promise<boolean>): Promise<void>;
+  /**
+   * Copy the store into `directory`, which can then be opened as a store. The copy is durable when the promise
+   * resolves, and has all writes that were acknowledged before the call. `directory` must not exist yet, and must be on
+   * the same file system, because files that no longer change are hard-linked. `onProgress` is called with the finished
+   * fraction, 0 to 1.
+   *
+   * @throws {EngineError} rejects if the copy cannot be made; the unfinished copy is removed
+   */
+  copyTo(directory: string, onProgress?: (fraction: number) => void): Promise<void>;
+  /** Damage that was removed, skipped or repaired when the store was opened; empty after a clean open. */
+  readonly damageAtOpen: readonly Damage[];
+  /**
+   * Sync all writes, then close the files and release the lock. Rejects if some applied changes could not be made
+   * durable; the files and the lock are released even then. Later calls of other methods throw `closed`.
+   */
+  close(): Promise<void>;
+}

@@ -1,0 +1,99 @@
+/**
+ * Functions that all engines use for files, and for turning disk errors into engine errors.
+ *
+ * @module
+ */
+
+import { type Disk, DiskError, type DiskFile } from "../env/environment.ts";
+import { EngineError, type EngineErrorCode, passes } from "./engine.ts";
+
+const DAMAGED_SUFFIX = ".damaged";
+
+/** Write all `pieces` in order, from `position` on, and continue after short writes. Returns the end position. */
+export function writeAll(file: DiskFile, pieces: readonly Uint8Array[], position: number): number {
+  for (const piece of pieces) {
+    for (let done = 0; done < piece.length;) {
+      const count = file.write(done === 0 ? piece : piece.subarray(done), position);
+      if (count === 0) throw new DiskError("no-space", file.path, "the disk is full");
+      done += count;
+      position += count;
+    }
+  }
+  return position;
+}
+
+/** Create a directory, and sync its parents so that it survives a power cut. */
+export async function makeDurableDirectory(disk: Disk, directory: string): Promise<void> {
+  disk.makeDirectory(directory);
+  // An earlier process may have created some of the parent directories without syncing them. So sync all of them.
+  for (let path = directory; path !== "/" && path !== ".";) {
+    const slash = path.lastIndexOf("/");
+    path = slash > 0 ? path.slice(0, slash) : slash === 0 ? "/" : ".";
+    try {
+      await disk.syncDirectory(path);
+    } catch (error) {
+      // Access is denied, so this parent directory belongs to another user. We did not create it, and need not sync it.
+      if (error instanceof DiskError && error.code === "denied") return;
+      throw error;
+    }
+  }
+}
+
+/** Remove a file if it exists. Ignores failures: the file may stay until the next start. */
+export function tryRemove(disk: Disk, path: string): void {
+  try {
+    if (disk.exists(path)) disk.remove(path);
+  } catch { /* the file stays */ }
+}
+
+/** Hard-link a damaged file under a second name, so that an operator can examine it after it has been replaced. */
+export function keepDamaged(disk: Disk, path: string): void {
+  if (disk.exists(path) && !wasDamaged(disk, path)) disk.link(path, path + DAMAGED_SUFFIX);
+}
+
+/** Whether the file at `path` was found damaged earlier. Looks for the hard link that {@link keepDamaged} makes. */
+export function wasDamaged(disk: Disk, path: string): boolean {
+  return disk.exists(path + DAMAGED_SUFFIX);
+}
+
+/** Refuse a file of another release. @throws {EngineError} `newer` or `older` if `format` is not `known` */
+export function checkFormat(path: string, format: number, known: number): void {
+  if (format === known) return;
+  const detail = `${path} has format ${format}, this release reads ${known}`;
+  if (format > known) {
+    throw new EngineError("newer", `${detail}: it was written by a newer release; nothing was changed`);
+  }
+  const advice =
+    "To keep the data, start the cluster with that release and save the data with `denamo export`. " +
+    "Then load it into a new cluster of this release with `denamo import`";
+  throw new EngineError(
+    "older",
+    `${detail}: it was written by an older release; nothing was changed. ${advice}`,
+  );
+}
+
+/** Maps codes of disk errors to codes of engine errors. All other disk errors become `io`. */
+const CODES: Partial<Record<DiskError["code"], EngineErrorCode>> = {
+  "locked": "locked",
+  "no-space": "full",
+  "exhausted": "exhausted",
+};
+
+/** Whether an operation of the disk failed before it began, because no file descriptor or no memory was left. */
+export function isExhausted(error: unknown): boolean {
+  return error instanceof DiskError && error.code === "exhausted";
+}
+
+/** Converts a {@link DiskError} to an {@link EngineError}. Other errors are returned unchanged. */
+export function asEngineError(error: unknown): unknown {
+  if (!(error instanceof DiskError)) return error;
+  return new EngineError(CODES[error.code] ?? "io", error.message);
+}
+
+/** Converts the error of a failed write to an {@link EngineError}: `full` or `exhausted`, and otherwise `poisoned`. */
+export function asWriteError(error: unknown): unknown {
+  if (!(error instanceof DiskError)) return error;
+  const failure = asEngineError(error);
+  const code = passes(failure) ? failure.code : "poisoned";
+  return new EngineError(code, `${code}: ${error.message}`);
+}

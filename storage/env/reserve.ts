@@ -1,0 +1,353 @@
+/**
+ * Reserves disk space for the time when the disk is full, and decides which writes may use it.
+ *
+ * A node has to write even when its disk is full: it repairs its log after a crash, saves its votes on membership
+ * changes, stores deletes, and compacts its files. So it keeps a file of zeros (the reserve file) beside its data, and
+ * shortens this file when a write finds the disk full. It makes the file longer again as soon as there is free space.
+ *
+ * The disk cannot tell a client's value from a delete, because both go to the same log. And a log that could not write
+ * one record takes no others. So the stores ask {@link Reserve.admit} before they hand a record to their engine. A
+ * value is admitted only if it fits beside the complete reserve. Deletes may use a quarter of the reserve. The rest is
+ * for the compaction that frees the space of the deleted values (`actors/node/reclaimer.ts`).
+ *
+ * The system may not tell how much space is free, or another program may take the space. Then the writes that were
+ * already admitted use the reserve, and all later values are refused until the reserve is complete again.
+ *
+ * The node makes a new reserve file slowly in the background, and removes it if a write finds no space before it is
+ * complete. On a small disk, it reserves only half of the disk, so that there is space for values.
+ */
+
+import { type Disk, DiskError, type DiskFile, type Environment, type Timer } from "./environment.ts";
+import { namesIn, sizeOf } from "./tree_disk.ts";
+
+/** The file that reserves space is written in pieces of this size, with a pause between them for other writes. */
+const SLICE = new Uint8Array(1 << 20);
+const SLICE_MS = 20;
+const BLOCK_BYTES = 4096;
+/** The pause before the next attempt to reserve space on a full disk. It doubles each time, up to `AGAIN_MAX_MS`. */
+const AGAIN_MIN_MS = 10_000;
+const AGAIN_MAX_MS = 600_000;
+const NAME = "reserve";
+/** The fraction of the reserve that deletes may use. */
+const DELETES_SHARE = 1 / 4;
+/** A measurement of the free space is used for this long, unless the disk is nearly full or a file was removed. */
+const MEASURED_MS = 10;
+/** Freeing space stays urgent for this long after a refusal. Otherwise the first freed bytes would end the work. */
+const URGENT_MS = 60_000;
+
+export class Reserve {
+  readonly #path: string;
+  /** The size of the file that reserves disk space. Null until the disk was checked for a file from a previous run. */
+  #keptBytes: number | null = null;
+  /** How many bytes of a new reserve file were written so far; 0 if no such file is being made. */
+  #madeBytes = 0;
+  #timer: Timer | null = null;
+  #againMs = AGAIN_MIN_MS;
+  /** Whether the reserve file exists. It may be empty. */
+  #isMade = false;
+  /** Whether a write has found the disk full since the process started. */
+  #wasFull = false;
+  #wantedBytes = 0;
+  /** The size of the admitted records that may not be on the disk yet. */
+  #pendingBytes = 0;
+  /** The reserved space that deletes have used, and that has not come back yet. */
+  #lentBytes = 0;
+  /** Until `untilMs`, records of `leftBytes` in total are admitted without another measurement. */
+  #allowance = { untilMs: -Infinity, leftBytes: 0 };
+  /** Until `untilMs`, records of `leastBytes` or more find no room without another measurement, which is slow. */
+  #shortage = { untilMs: -Infinity, leastBytes: 0 };
+  /** The size of the last record that was refused; 0 if a record has found room since. */
+  #refusedBytes = 0;
+  /** When a write was last refused for lack of space, by `Clock.now`. */
+  #refusedAtMs = -Infinity;
+
+  /** Creates a reserve of `fullBytes` bytes of disk space. With 0, it only uses space that was reserved earlier. */
+  constructor(
+    readonly environment: Pick<Environment, "disk" | "clock" | "log">,
+    readonly directory: string,
+    readonly fullBytes: number,
+  ) {
+    this.#path = `${directory}/${NAME}`;
+  }
+
+  get keptBytes(): number {
+    return this.#keptBytes ??= this.#found();
+  }
+
+  /** The size that the reserve file should have: `fullBytes`, or half of a small disk. It never shrinks. */
+  get wantedBytes(): number {
+    if (this.#wantedBytes === this.fullBytes) return this.fullBytes;
+    const halfBytes = Math.floor((this.environment.disk.space(this.directory)?.totalBytes ?? Infinity) / 2);
+    return this.#wantedBytes = Math.min(
+      this.fullBytes,
+      Math.max(this.#wantedBytes, this.keptBytes, halfBytes),
+    );
+  }
+
+  /** How many bytes a compaction could write now: the free space and the reserve. Infinity if no limit is known. */
+  get spareBytes(): number {
+    // A file system with quotas reports free space that this process cannot use.
+    const freeBytes = this.#isShort ? 0 : this.#freeBytes;
+    if (freeBytes === undefined && !this.#wasFull) return Infinity;
+    return (freeBytes ?? 0) + this.keptBytes + this.#madeBytes;
+  }
+
+  /** Why values are refused now (`full: …`); null if they are admitted. */
+  get refusal(): string | null {
+    if (this.fullBytes === 0) return null;
+    if (!this.#lacksRoom(this.#refusedBytes + 1) && this.measureRoom() > this.#refusedBytes) return null;
+    return `full: ${this.directory}: no space left beside the reserve (storage.reserve), which only deletes may use`;
+  }
+
+  /** Whether freeing space is urgent, because values are refused now, or were refused a short time ago. */
+  get needsSpace(): boolean {
+    return this.environment.clock.now() < this.#refusedAtMs + URGENT_MS || this.refusal !== null;
+  }
+
+  /**
+   * Returns whether a store may write a record that takes `sizeBytes` on disk. If so, the caller must call
+   * {@link Reserve.release} when the write has ended. `isDelete` is called only if the disk is full.
+   */
+  admit(sizeBytes: number, isDelete: () => boolean): boolean {
+    if (this.fullBytes === 0 || this.#hasRoom(sizeBytes)) this.#refusedBytes = 0;
+    else if (this.#lentBytes + sizeBytes <= DELETES_SHARE * this.wantedBytes && isDelete()) {
+      this.#lentBytes += sizeBytes;
+    } else {
+      this.#refusedBytes = sizeBytes;
+      this.#refusedAtMs = this.environment.clock.now();
+      return false;
+    }
+    this.#pendingBytes += sizeBytes;
+    return true;
+  }
+
+  /** Reports that admitted records of `sizeBytes` were written, or have failed. */
+  release(sizeBytes: number): void {
+    this.#pendingBytes -= sizeBytes;
+    this.#shortage.untilMs = -Infinity;
+  }
+
+  #hasRoom(sizeBytes: number): boolean {
+    const nowMs = this.environment.clock.now();
+    if (this.#lacksRoom(sizeBytes)) return false;
+    if (nowMs >= this.#allowance.untilMs || sizeBytes > this.#allowance.leftBytes) {
+      const roomBytes = this.measureRoom();
+      this.#allowance = { untilMs: nowMs + MEASURED_MS, leftBytes: roomBytes / 2 };
+      if (roomBytes < sizeBytes) {
+        this.#shortage = { untilMs: nowMs + MEASURED_MS, leastBytes: roomBytes + 1 };
+        return false;
+      }
+    }
+    this.#allowance.leftBytes -= sizeBytes;
+    return true;
+  }
+
+  /** Whether a recent measurement has shown that a record of `sizeBytes` does not fit. */
+  #lacksRoom(sizeBytes: number): boolean {
+    return this.environment.clock.now() < this.#shortage.untilMs && sizeBytes >= this.#shortage.leastBytes;
+  }
+
+  /** Returns how many bytes of values fit beside the complete reserve; negative if the reserve lacks space. */
+  measureRoom(): number {
+    this.refill();
+    const lackingBytes = this.wantedBytes - this.keptBytes - this.#madeBytes;
+    // The file system gives out whole blocks, so the last block does not count.
+    const freeBytes = this.#isShort ? 0 : (this.#freeBytes ?? Infinity) - BLOCK_BYTES;
+    const roomBytes = freeBytes - Math.max(0, lackingBytes) - this.#pendingBytes;
+    this.#lentBytes = Math.min(this.#lentBytes, Math.max(0, -roomBytes));
+    return roomBytes;
+  }
+
+  get #freeBytes(): number | undefined {
+    return this.environment.disk.space(this.directory)?.freeBytes;
+  }
+
+  /** Whether a part of the reserve file was used, and has not come back. */
+  get #isShort(): boolean {
+    return this.keptBytes < this.wantedBytes && this.#isMade;
+  }
+
+  keep(): void {
+    if (this.keptBytes < this.fullBytes) this.#timer ??= this.#after(0);
+  }
+
+  /** Grows the file that reserves disk space back to its full size, as far as free space allows. */
+  refill(): void {
+    this.#shortage.untilMs = -Infinity;
+    if (!this.#isShort) return;
+    const before = this.keptBytes;
+    this.#keptBytes = this.#write(this.#path, before, this.wantedBytes);
+    if (this.keptBytes > before) void this.#makeDurable();
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+    this.#timer = null;
+    this.#discardMade();
+  }
+
+  /** Frees reserved space when a write finds the disk full, and returns whether to retry the write. */
+  onFull(sizeBytes: number): boolean {
+    this.#wasFull = true;
+    this.#allowance.leftBytes = 0;
+    if (this.#discardMade()) return true;
+    const before = this.keptBytes;
+    if (before === 0) return false;
+    if (before === this.wantedBytes) {
+      this.environment.log.warn("the disk is full: the reserved space is used", { path: this.#path });
+    }
+    const given = Math.max(1, Math.ceil(sizeBytes / BLOCK_BYTES)) * BLOCK_BYTES;
+    this.#keptBytes = this.#cut(Math.max(0, before - given));
+    if (this.fullBytes > 0) this.#timer ??= this.#after(this.#againMs);
+    return this.keptBytes < before;
+  }
+
+  /** Returns the size of the reserve file that a previous run left; 0 if there is none. Deletes a half-written file. */
+  #found(): number {
+    const { disk } = this.environment;
+    try {
+      const names = namesIn(disk, this.directory) ?? [];
+      if (names.includes(`${NAME}.tmp`)) disk.remove(`${this.#path}.tmp`);
+      this.#isMade = names.includes(NAME);
+      return this.#isMade ? sizeOf(disk, this.#path) : 0;
+    } catch {
+      return 0; // other parts of the node report what is wrong with the disk
+    }
+  }
+
+  #after(delayMs: number): Timer {
+    return this.environment.clock.after(delayMs, () => {
+      this.#timer = null;
+      this.#tick();
+    });
+  }
+
+  #tick(): void {
+    if (this.#isMade) this.refill();
+    else this.#make();
+    if (this.keptBytes >= this.fullBytes) this.#againMs = AGAIN_MIN_MS;
+    else if (this.#madeBytes > 0) this.#timer = this.#after(SLICE_MS);
+    else {
+      this.#timer = this.#after(this.#againMs);
+      this.#againMs = Math.min(2 * this.#againMs, AGAIN_MAX_MS);
+    }
+  }
+
+  /** Write the next piece of a new reserve file. When the file is complete, it gets its final name. */
+  #make(): void {
+    const temporary = `${this.#path}.tmp`;
+    const wanted = Math.min(this.wantedBytes, this.#madeBytes + SLICE.length);
+    this.#madeBytes = this.#write(temporary, this.#madeBytes, wanted);
+    if (this.#madeBytes < wanted) return void this.#discardMade();
+    if (this.#madeBytes < this.wantedBytes) return;
+    try {
+      this.environment.disk.rename(temporary, this.#path);
+    } catch {
+      return void this.#discardMade();
+    }
+    this.#keptBytes = this.#madeBytes;
+    this.#isMade = true;
+    this.#madeBytes = 0;
+    void this.#makeDurable();
+  }
+
+  /** Remove a new reserve file that is not complete. Returns false if there is none. */
+  #discardMade(): boolean {
+    if (this.#madeBytes === 0) return false;
+    this.#madeBytes = 0;
+    try {
+      this.environment.disk.remove(`${this.#path}.tmp`);
+    } catch {
+      return false; // the next start removes the file
+    }
+    return true;
+  }
+
+  /** Make a file longer, as far as the disk has space. Returns its new length. */
+  #write(path: string, from: number, to: number): number {
+    let end = from;
+    try {
+      using file = this.environment.disk.open(path, { write: true, create: true });
+      while (end < to) {
+        const count = file.write(SLICE.subarray(0, Math.min(to - end, SLICE.length)), end);
+        if (count === 0) break;
+        end += count;
+      }
+    } catch (error) {
+      if (!(error instanceof DiskError)) throw error;
+    }
+    return end;
+  }
+
+  #cut(sizeBytes: number): number {
+    try {
+      using file = this.environment.disk.open(this.#path, { write: true });
+      file.truncate(sizeBytes);
+      return sizeBytes;
+    } catch {
+      return this.keptBytes;
+    }
+  }
+
+  /** Make the reserve file durable, so that it keeps its space after a power cut. */
+  async #makeDurable(): Promise<void> {
+    const { disk } = this.environment;
+    try {
+      using file = disk.open(this.#path);
+      await file.sync();
+      await disk.syncDirectory(this.directory);
+    } catch {
+      // Ignore the failure. If a power cut shortens the file, the node reserves the space again at its next start.
+    }
+  }
+}
+
+/**
+ * Returns a disk that frees reserved space when a write finds the disk full. Only paths that begin with `prefix` get
+ * this space. So a store can use it for its own files, but not for a backup.
+ */
+export function reserveDisk(disk: Disk, reserve: Reserve, prefix = ""): Disk {
+  /** Runs the disk operation `change`, which needs at most `sizeBytes`. On a full disk, frees space and retries. */
+  const attempt = <T>(path: string, sizeBytes: number, change: () => T): T => {
+    while (true) {
+      try {
+        return change();
+      } catch (error) {
+        const isFull = error instanceof DiskError && error.code === "no-space";
+        if (!isFull || !path.startsWith(prefix) || !reserve.onFull(sizeBytes)) throw error;
+      }
+    }
+  };
+  const reserveFile = (file: DiskFile): DiskFile => ({
+    path: file.path,
+    size: () => file.size(),
+    read: (into, position) => file.read(into, position),
+    write: (bytes, position) => attempt(file.path, bytes.length, () => file.write(bytes, position)),
+    truncate: (sizeBytes) => attempt(file.path, sizeBytes, () => file.truncate(sizeBytes)),
+    sync: () => file.sync(),
+    close: () => file.close(),
+    [Symbol.dispose]: () => file.close(),
+  });
+  return {
+    open: (path, options = {}) =>
+      options.write
+        ? reserveFile(attempt(path, 0, () => disk.open(path, options)))
+        : disk.open(path, options),
+    list: (directory) => disk.list(directory),
+    exists: (path) => disk.exists(path),
+    birthMs: (path) => disk.birthMs(path),
+    space: (directory) => disk.space(directory),
+    link: (from, to) => attempt(to, 0, () => disk.link(from, to)),
+    makeDirectory: (path) => attempt(path, 0, () => disk.makeDirectory(path)),
+    syncDirectory: (directory) => disk.syncDirectory(directory),
+    lock: (path) => disk.lock(path),
+    rename(from, to) {
+      attempt(to, 0, () => disk.rename(from, to));
+      reserve.refill();
+    },
+    remove(path) {
+      disk.remove(path);
+      reserve.refill();
+    },
+  };
+}

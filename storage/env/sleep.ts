@@ -1,0 +1,8 @@
+/** Waiting on the clock of an environment. */
+
+import type { Clock } from "./environment.ts";
+
+/** Resolves after a delay. Long work calls this with 0 ms from time to time, so that other tasks can run. */
+export function sleep(clock: Clock, delayMs: number): Promise<void> {
+  return new Promise((resolve) => void clock.after(delayMs, resolve));
+}
